@@ -63,6 +63,8 @@ type Locker struct {
 	joins         cancelSet
 	leaveDeadline sharedDeadline
 
+	failingCampaigns sync.Map // by name; see recordCampaign
+
 	ctx    context.Context // canceled when Close begins
 	cancel context.CancelCauseFunc
 

@@ -11,11 +11,9 @@
 package elect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"iter"
-	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -33,7 +31,7 @@ import (
 type Options struct {
 	// Lock configures the lock. Its Note is the value that the leader advertises, such as its
 	// address; see [Leader]. Wait limits and the options for readers, slots and reentrancy are
-	// ignored. RetryFor defaults to its maximum of 10 s, after which Run campaigns again.
+	// ignored.
 	Lock redlatch.Options
 
 	// Changed, if not nil, is called with true when a term begins and with false when it ends. A
@@ -57,19 +55,10 @@ type Options struct {
 // Cancel ctx to end the term.
 func Run(ctx context.Context, locks *redlatch.Locker, name string, o Options, lead func(ctx context.Context, held *redlatch.Held) error) error {
 	l := Candidacy(o.Lock)
-	l.RetryFor = min(cmp.Or(l.RetryFor, maxRetryFor), maxRetryFor)
-	for failures, warned := 0, false; ; {
-		began := time.Now()
+	for failures := 0; ; {
 		held, err := locks.Lock(ctx, name, l)
 		if driver.Closed(err) {
 			return err
-		}
-		if storeResponded := err == nil || time.Since(began) > redlatch.DefaultTTL; storeResponded {
-			warned = false
-		}
-		if errors.Is(err, redlatch.ErrUnavailable) && ctx.Err() == nil && !warned {
-			slog.WarnContext(ctx, "redlatch: cannot campaign; retrying", "election", name, "error", err)
-			warned = true
 		}
 		if err == nil {
 			start := time.Now()
@@ -98,10 +87,6 @@ func Run(ctx context.Context, locks *redlatch.Locker, name string, o Options, le
 	}
 }
 
-// maxRetryFor makes Lock return during an outage, so that Run can log it. A call that lasts much
-// longer has therefore had responses.
-const maxRetryFor = 10 * time.Second
-
 // isOutage reports whether lead failed because the store of the named election was unavailable.
 func isOutage(err error, name string) bool {
 	if op, ok := errors.AsType[*redlatch.Error](err); ok {
@@ -118,7 +103,7 @@ var retryable = []error{redlatch.ErrUnavailable, redlatch.ErrHeld, redlatch.ErrS
 const candidateLabel = "campaigns"
 
 // Candidacy returns the options with which Run acquires the lock, for callers that run their own
-// campaign loop. It does not change RetryFor.
+// campaign loop.
 func Candidacy(o redlatch.Options) redlatch.Options {
 	o.Shared, o.Slots, o.Weight, o.Reentrant, o.MaxWait, o.MaxAttempts = false, 0, 0, false, 0, 0
 	o.Confirm = true // disables local handoff, so that the stored Note and fence are always the leader's

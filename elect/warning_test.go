@@ -145,6 +145,62 @@ func (s *faultyStore) Wait(ctx context.Context, name, id string, rev uint64) (le
 	}
 }
 
+func TestStandbyKeepsItsClaimInAnOutage(t *testing.T) {
+	for name, tt := range map[string]struct {
+		onUnavailable redlatch.OnUnavailable
+		retryFor      time.Duration
+	}{
+		"RetryFor":      {redlatch.Fail, time.Hour},
+		"OnUnavailable": {redlatch.Wait, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			countWarnings(t)
+			synctest.Test(t, func(t *testing.T) {
+				var refused atomic.Int64
+				config := redlatch.Config{
+					OnUnavailable: tt.onUnavailable,
+					Observer:      redlatch.Observer{Refused: func(redlatch.Event) { refused.Add(1) }},
+				}
+				setFailing := startStandby(t, config, tt.retryFor, func(context.Context) error { return errors.New("connection refused") })
+				for _, failing := range []bool{false, true, false} {
+					setFailing(failing)
+					time.Sleep(10 * time.Minute)
+				}
+				if n := refused.Load(); n != 0 {
+					t.Errorf("the standby left the queue %d times", n)
+				}
+			})
+		})
+	}
+}
+
+// The leader acquires a free lock with one call, and its term is short.
+func TestTermEndsASeriesOfFailures(t *testing.T) {
+	logged := countWarnings(t)
+	synctest.Test(t, func(t *testing.T) {
+		store := &faultyStore{Store: memstore.New(), fail: func(context.Context) error { return errors.New("connection refused") }}
+		locks := newLocker(t, store, "leader")
+		for series := range int64(3) {
+			store.failing.Store(true)
+			time.AfterFunc(time.Minute, func() { store.failing.Store(false) })
+			err := elect.Run(t.Context(), locks, "scheduler", elect.Options{}, func(context.Context, *redlatch.Held) error { return nil })
+			if err != nil || logged.Load() != series+1 {
+				t.Fatalf("series %d: Run = %v after %d warnings", series+1, err, logged.Load())
+			}
+		}
+	})
+}
+
+func TestPlainLockLogsNoFailure(t *testing.T) {
+	logged := countWarnings(t)
+	store := &faultyStore{Store: memstore.New(), fail: func(context.Context) error { return errors.New("connection refused") }}
+	store.failing.Store(true)
+	_, err := newLocker(t, store, "worker").Lock(t.Context(), "scheduler", redlatch.Options{})
+	if !errors.Is(err, redlatch.ErrUnavailable) || logged.Load() != 0 {
+		t.Errorf("Lock = %v after %d warnings, want ErrUnavailable and none", err, logged.Load())
+	}
+}
+
 func TestClosedClientEndsTheElectionAfterItsTerm(t *testing.T) {
 	logged := countWarnings(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -9,7 +9,6 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -173,30 +172,22 @@ def test_unreachable_store_is_logged_once(caplog, capfd, monkeypatch, restartabl
     monkeypatch.setattr(_elect._Campaign, "_back_off", restart_after_three_failures)
     assert redlatch.elect("x", lambda held: "led", **ON_LOST) == "led"
     [record] = caplog.records
-    assert record.levelname == "WARNING" and "campaigning for 'x' again" in record.getMessage()
+    assert record.levelname == "WARNING" and record.getMessage().startswith("cannot campaign")
     assert not capfd.readouterr().err
 
 
-def test_outage_after_a_long_wait_is_logged_again(caplog, monkeypatch):
-    request, clock = redlatch._holds._acquire._request, SimpleNamespace(seconds=0)
-    durations, warnings = [10, 10, 15, 3600, 10, 10], []
-
-    async def fail_after_each_duration(*arguments):
-        warnings.append(len(caplog.records))
-        if not durations:
-            return await request(*arguments)
-        clock.seconds += durations.pop(0)
-        raise redlatch.Unavailable("connection refused")
-
-    async def continue_at_once(campaign):
-        pass
-
-    monkeypatch.setattr("redlatch._holds._acquire._request", fail_after_each_duration)
-    monkeypatch.setattr(_elect._Campaign, "_back_off", continue_at_once)
-    monkeypatch.setattr(_elect, "_platform", SimpleNamespace(now=lambda: clock.seconds))
+def test_outage_is_logged_while_the_agent_retries(caplog, monkeypatch, restartable_redis):
+    Path(os.environ["REDLATCH_CONFIG"]).write_text('[defaults]\non_unavailable = "wait"\n')
+    monkeypatch.setenv("REDLATCH_URL", restartable_redis.url)
+    restartable_redis.stop()
     with ThreadPoolExecutor() as pool:
-        pool.submit(redlatch.elect, "x", lambda held: None).result()
-    assert warnings == [0, 1, 1, 1, 2, 2, 2]
+        campaign = pool.submit(redlatch.elect, "x", lambda held: "led")
+        try:
+            until(lambda: "cannot campaign" in caplog.text)
+        finally:
+            restartable_redis.restart()
+        assert campaign.result() == "led"
+    assert len(caplog.records) == 1
 
 
 def test_stop_ends_one_waiting_campaign(caplog):

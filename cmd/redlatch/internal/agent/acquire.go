@@ -153,9 +153,7 @@ func (r *acquireRequest) start(ctx context.Context, s *session, c call) (err err
 	o.Shared, o.Slots, o.Weight = valueOr(r.Shared, d.Shared), valueOr(r.Slots, d.Slots), valueOr(r.Weight, d.Weight)
 	o.MaxAttempts, o.AttemptWait, o.HoldAtLeast = r.MaxAttempts, r.AttemptWait.Duration, r.HoldAtLeast.or(d.HoldAtLeast)
 	if r.Candidate {
-		const maxRetryFor = 10 * time.Second // as in elect.Run, so that the client can log an outage
 		h.options = elect.Candidacy(h.options)
-		h.options.RetryFor = min(h.options.RetryFor, maxRetryFor)
 	}
 	return h.start(ctx, c)
 }

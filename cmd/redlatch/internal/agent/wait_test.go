@@ -37,8 +37,8 @@ func TestRetriesAreLimited(t *testing.T) {
 		{`"wait_ms":3000`, 10 * time.Second, 3 * time.Second},
 		{`"wait_ms":60000`, Forever, time.Minute},
 		{`"wait_ms":-1`, 0, 0},
-		{`"wait_ms":60000,"candidate":true`, Forever, 10 * time.Second},
-		{`"wait_ms":-1,"candidate":true`, 3 * time.Second, 3 * time.Second},
+		{`"wait_ms":60000,"candidate":true`, Forever, time.Minute},
+		{`"wait_ms":-1,"candidate":true`, time.Minute, time.Minute},
 		{`"wait_ms":0`, Forever, 0},
 		{`"max_attempts":3`, Forever, 0},
 	} {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -42,6 +43,7 @@ func Elect(a *app.App, args []string, o *ElectOptions, changed func(flag string)
 	if err != nil {
 		return err
 	}
+	slog.SetLogLoggerLevel(slog.LevelError) // the waiter reports an outage, so the Locker must not
 	e := &election{job: newJob(a, name, argv, &o.Options, electMode{}), o: o}
 	return e.finish(e.campaign(changed))
 }

@@ -87,7 +87,6 @@ class _Campaign:
     _agent: Agent | None = None
     _held: Held | None
     _elected: float
-    _failing = False  # the latest attempt ended without a term
 
     def __init__(
         self, supervisor: Supervisor, transport: Transport, name: str, stop: Stop | None
@@ -113,7 +112,6 @@ class _Campaign:
     async def begin(self) -> None:
         """Start an attempt. An agent that cannot start ends the campaign."""
         self._held = self._agent = None
-        self._began = _platform.now()
         self._agent = await self._supervisor.agent(self._transport)
 
     def elected(self, held: Held) -> Held:
@@ -134,12 +132,10 @@ class _Campaign:
                 self._failures = 0
         if not retryable or self._closed():
             return False
-        # The agent retries an outage only briefly, so a long attempt has had responses.
-        store_responded = self._held is not None or _platform.now() - self._began > _STABLE_TERM
+        agent_has_warned = self._held is None and self._is_outage(error)
         if not self.stopped():
-            if store_responded or not self._failing:
+            if not agent_has_warned:
                 _log.warning("campaigning for %r again after %r", self._name, error)
-            self._failing = self._held is None
             await self._back_off()
         return not self._closed()
 
