@@ -56,13 +56,12 @@ type Locker struct {
 	ownerSize int   // of cfg.Owner when encoded
 	ownerErr  error // cfg.Owner is too large to store
 
-	renewals      *renewal.Scheduler
-	retrier       releaseRetrier
-	queues        localQueues
-	events        eventQueue
-	joins         cancelSet
-	leaveDeadline sharedDeadline
-
+	renewals         *renewal.Scheduler
+	retrier          releaseRetrier
+	queues           localQueues
+	events           eventQueue
+	joins            cancelSet
+	leaveDeadline    sharedDeadline
 	failingCampaigns sync.Map // by name; see recordCampaign
 
 	ctx    context.Context // canceled when Close begins

@@ -191,6 +191,28 @@ func TestTermEndsASeriesOfFailures(t *testing.T) {
 	})
 }
 
+// A slowStore responds to a join when the lease that it grants has expired.
+type slowStore struct{ driver.Store }
+
+func (s slowStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	defer time.Sleep(c.TTL)
+	return s.Store.Join(ctx, name, c)
+}
+
+func TestGrantsThatArriveTooLateAreLogged(t *testing.T) {
+	logged := countWarnings(t)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		locks := newLocker(t, slowStore{memstore.New()}, "candidate")
+		options := elect.Options{Lock: redlatch.Options{TTL: time.Second}}
+		err := elect.Run(ctx, locks, "scheduler", options, func(context.Context, *redlatch.Held) error { return nil })
+		if !errors.Is(err, context.DeadlineExceeded) || logged.Load() != 1 {
+			t.Errorf("Run = %v after %d warnings, want a timeout and one", err, logged.Load())
+		}
+	})
+}
+
 func TestPlainLockLogsNoFailure(t *testing.T) {
 	logged := countWarnings(t)
 	store := &faultyStore{Store: memstore.New(), fail: func(context.Context) error { return errors.New("connection refused") }}
