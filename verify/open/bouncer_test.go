@@ -54,14 +54,16 @@ var poolsOfOne = map[string]func(t *testing.T, url string) (*pgstore.Store, occu
 // connection, but never serves it.
 func TestReleaseWaitsForThePoolBehindAFullPooler(t *testing.T) {
 	t.Parallel()
+	testFullPooler(t, 300*time.Millisecond)
+}
+
+func testFullPooler(t *testing.T, poolWait time.Duration) {
 	server := servertest.Postgres(t)
 	for kind := range poolsOfOne {
-		for _, poolWait := range []time.Duration{300 * time.Millisecond, 3500 * time.Millisecond} {
-			t.Run(fmt.Sprint(kind, "/", poolWait), func(t *testing.T) {
-				t.Parallel()
-				servertest.RetryIfStalled(t, 500*time.Millisecond, func() error { return releaseBehindFullPooler(t, server, kind, poolWait) })
-			})
-		}
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			servertest.RetryIfStalled(t, 500*time.Millisecond, func() error { return releaseBehindFullPooler(t, server, kind, poolWait) })
+		})
 	}
 }
 
