@@ -194,6 +194,17 @@ PRINTING_SOURCE = (
     "fill, stale value",
 )
 
+# These wait for a lease or import a large library.
+# The quick case "async with, canceled" also loses its lock.
+SLOW = (
+    "with, interrupted",
+    "with, failing callbacks",
+    "detach",
+    "elect, second term",
+    "elect_async, second term",
+    "redis_py",
+)
+
 
 @pytest.fixture(scope="module")
 def link(tmp_path_factory):
@@ -204,7 +215,10 @@ def link(tmp_path_factory):
 @pytest.mark.parametrize(
     "fault", ["no descriptors", pytest.param("package removed", marks=pytest.mark.proof)]
 )
-@pytest.mark.parametrize("case", CASES)
+@pytest.mark.parametrize(
+    "case",
+    [pytest.param(case, marks=pytest.mark.proof) if case in SLOW else case for case in CASES],
+)
 def test_finishing_needs_no_file(case, fault, link, redis_url, name, monkeypatch):
     source, expected = CASES[case]
     is_asynchronous = "async " in source or "await " in source
