@@ -72,6 +72,28 @@ def test_canceled_load_costs_each_waiting_task_one_request(cache, options, monke
     assert len(requests) == 102
 
 
+def test_forget_does_not_wait_for_a_later_load(monkeypatch):
+    requests = record_requests(monkeypatch, "once")
+
+    def start_endless_load():
+        return asyncio.create_task(redlatch.fill_async("x", asyncio.Event().wait, keep=LONG))
+
+    async def main():
+        first = start_endless_load()
+        await eventually(lambda: redlatch.who("x").holders)
+        forgetting = asyncio.create_task(redlatch.forget_async("x"))
+        await eventually(lambda: redlatch.who("x").waiters)
+        await asyncio.sleep(AGE_DIFFERENCE)
+        later = start_endless_load()
+        await eventually(lambda: len(requests) == 3)
+        await redlatch.who_async("x")  # the agent has read the earlier requests
+        first.cancel()
+        await forgetting
+        assert not later.done()
+
+    asyncio.run(main())
+
+
 @CACHES
 def test_each_thread_gets_its_own_error_from_a_load_that_always_fails(cache, monkeypatch):
     options = {"keep": LONG, "cache": cache and cache()}

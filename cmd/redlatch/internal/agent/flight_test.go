@@ -21,7 +21,7 @@ func TestRequestDoesNotShareAnEarlierRead(t *testing.T) {
 		arrived, results := make(chan struct{}), make(chan error)
 		request := func(err error) {
 			go func() {
-				_, err := g.do(t.Context(), flightKey{}, new(atomic.Bool), func() (*redlatch.Held, error) {
+				_, err := g.do(t.Context(), flightKey{}, new(atomic.Bool), false, func() (*redlatch.Held, error) {
 					<-arrived
 					return nil, err
 				})
@@ -123,7 +123,7 @@ func TestNewestWaiterOfSeveralProcessesLoads(t *testing.T) {
 				var g flightGroup
 				var waited atomic.Bool
 				waited.Store(true)
-				held := must(g.do(ctx, flightKey{cache: true}, &waited, func() (*redlatch.Held, error) {
+				held := must(g.do(ctx, flightKey{cache: true}, &waited, true, func() (*redlatch.Held, error) {
 					return locks.Lock(ctx, "x", redlatch.Options{})
 				}))
 				loaders <- process
@@ -234,6 +234,41 @@ func TestTurnReturnsIfTheNewestRequestIsCanceled(t *testing.T) {
 	})
 }
 
+func TestLoadsFollowOneAnotherIfAYieldCannotRelease(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		failing := f.rivalLock("x")
+		oldest := f.send("once", fillRequest)
+		time.Sleep(time.Second)
+		newest := f.send("once", fillRequest)
+		synctest.Wait()
+		f.store.failsReleases.Store(true)
+		f.unlock(failing)
+		time.Sleep(10 * time.Second)
+		if n := len(f.inbox(oldest)) + len(f.inbox(newest)); n != 0 {
+			t.Fatalf("%d responses before the release, want none", n)
+		}
+		f.store.failsReleases.Store(false)
+		f.receive(newest).ok()
+		f.call("release", `"hold":%d,"value":"v1"`, newest).ok()
+		f.receive(oldest).fails("done").has("error.done.value", "v1")
+	})
+}
+
+// A client that forgets an entry takes the lock only to wait for the load in progress.
+func TestRequestThatKeepsNothingDoesNotYield(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		holder := f.call("once", fillRequest).ok().id
+		forget := f.send("once", `"name":"x","after_ms":1,"cache":true,"wait_ms":-1`)
+		time.Sleep(time.Second)
+		newest := f.send("once", fillRequest)
+		synctest.Wait()
+		f.call("release", `"hold":%d,"failed":true`, holder).ok()
+		f.receive(forget).ok()
+		f.call("release", `"hold":%d,"failed":true`, forget).ok()
+		f.receive(newest).ok()
+	})
+}
+
 func TestWaitersForAJobAreGrantedInOrder(t *testing.T) {
 	withAgent(t, func(t *testing.T, f *fixture) {
 		const job = `"name":"x","every_ms":5000,"wait_ms":-1`
@@ -263,7 +298,7 @@ func TestCanceledRequestsPassOnTheirTurns(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		for range 100 {
 			go func() {
-				_, _ = g.do(ctx, flightKey{cache: true}, new(atomic.Bool), func() (*redlatch.Held, error) {
+				_, _ = g.do(ctx, flightKey{cache: true}, new(atomic.Bool), true, func() (*redlatch.Held, error) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				})
@@ -271,7 +306,7 @@ func TestCanceledRequestsPassOnTheirTurns(t *testing.T) {
 		}
 		synctest.Wait()
 		time.AfterFunc(time.Second, cancel)
-		if _, err := g.do(t.Context(), flightKey{cache: true}, new(atomic.Bool), func() (*redlatch.Held, error) { return nil, nil }); err != nil {
+		if _, err := g.do(t.Context(), flightKey{cache: true}, new(atomic.Bool), true, func() (*redlatch.Held, error) { return nil, nil }); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()

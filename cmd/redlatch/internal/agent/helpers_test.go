@@ -219,6 +219,7 @@ type testStore struct {
 	down  atomic.Bool
 
 	failsRenewals atomic.Bool
+	failsReleases atomic.Bool
 	joinDelay     atomic.Int64 // a time.Duration
 }
 
@@ -256,7 +257,7 @@ func (s *testStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outco
 }
 
 func (s *testStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	if s.down.Load() {
+	if s.down.Load() || s.failsReleases.Load() {
 		return lease.Standing{}, errDown
 	}
 	return s.Store.Leave(ctx, name, id, ticket, seal)

@@ -65,7 +65,7 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 	p.Options = once.Options{Attempts: r.Attempts, KeepFailed: r.KeepFailed || r.FailedFor.Duration > 0, FailedFor: r.FailedFor.Duration, Fingerprint: r.Fingerprint, Cache: r.Cache}
 	h.job.Period = p
 	key := flightKey{lock: lock, fingerprint: r.Fingerprint, cache: r.Cache, after: r.After.set, notice: r.Notice, retry: r.Retry.Duration}
-	h.once = &onceJob{session: s, run: &p.Run, key: key, isCache: r.After.set}
+	h.once = &onceJob{session: s, run: &p.Run, key: key, loads: r.Cache && r.After.Duration > time.Millisecond}
 	return h.start(ctx, c)
 }
 
@@ -74,7 +74,7 @@ type onceJob struct {
 	session *session
 	run     *once.Run
 	key     flightKey
-	isCache bool        // the record is useless without its value
+	loads   bool        // false for a job, and for the request of 1 ms that precedes a forget
 	waited  atomic.Bool // the request for a cache entry has waited behind another caller
 }
 
@@ -103,7 +103,7 @@ func (j *onceJob) lock(ctx context.Context, o redlatch.Options, wait time.Durati
 	}
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	held, err := j.session.flights.do(limited, j.key, &j.waited, func() (*redlatch.Held, error) { return j.take(limited, o, true) })
+	held, err := j.session.flights.do(limited, j.key, &j.waited, j.loads, func() (*redlatch.Held, error) { return j.take(limited, o, true) })
 	switch unavailable := errors.Is(err, redlatch.ErrUnavailable); {
 	case !errors.Is(err, context.DeadlineExceeded), errors.Is(err, redlatch.ErrHeld):
 	case !unavailable:
