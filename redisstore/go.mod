@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redlatch/redlatch v0.0.0-20261230142233-6f8b0d543b46
+	github.com/redlatch/redlatch v0.0.0-20261230234650-8aafe23cdc9d
 )
 
 require (

@@ -4,5 +4,5 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/redlatch/redlatch v0.0.0-20261230142233-6f8b0d543b46
+	github.com/redlatch/redlatch v0.0.0-20261230234650-8aafe23cdc9d
 )
