@@ -208,6 +208,12 @@ def test_asynchronous_hit_with_django(url, server):
     assert requests_per_hit(RedisCache(url, {}), server, asynchronous=True) == expected
 
 
+def test_asynchronous_hit_with_django_uses_a_patched_get(url, server):
+    cache = RedisCache(url, {})
+    with mock.patch.object(cache, "get", wraps=cache.get):
+        assert requests_per_hit(cache, server, asynchronous=True) == 2
+
+
 def test_asynchronous_hit_with_django_on_a_server_that_rejects_keys_of_several_slots(node):
     server = redis.Redis.from_url(node.url)
     assert requests_per_hit(RedisCache(node.url, {}), server, asynchronous=True) == 2

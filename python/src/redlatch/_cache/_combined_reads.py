@@ -26,9 +26,11 @@ def are_supported(cache: object, get: object) -> bool:
     hides_rejections = getattr(client, "_ignore_exceptions", False)  # an option of django-redis
     inner_class = getattr(client, "_client_cls", type(client))  # its option CLIENT_CLASS
     is_known = type(client).__module__ in _MODULES and inner_class.__module__ in _MODULES
+    methods = get, getattr(client, "get", None)  # Django's aget calls get
     # Unlike __module__, the globals are not copied by functools.wraps.
-    origin = getattr(get, "__globals__", {}).get("__name__", "")
-    is_patched = origin.partition(".")[0] != type(client).__module__.partition(".")[0]
+    origins = (getattr(method, "__globals__", {}).get("__name__", "") for method in methods)
+    library = type(client).__module__.partition(".")[0]
+    is_patched = any(origin.partition(".")[0] != library for origin in origins)
     wrapper_has_mget = cache is not client and hasattr(type(cache), "mget")
     is_unchanged = is_known and not is_patched and not wrapper_has_mget
     return is_unchanged and not hides_rejections and type(client) not in _rejected
