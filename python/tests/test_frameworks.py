@@ -147,10 +147,12 @@ def test_rq(monkeypatch, name, redis_url):
     worker = f"{recipes.shell_command('rq worker')} --burst {name}"
     updates = 6  # each one forks and starts an agent
     with redis.Redis.from_url(redis_url) as server:
-        for _ in range(updates):
-            rq.Queue(name, connection=server).enqueue("jobs.update_order", ORDER)
-    with running(worker) as first, running(worker) as second:
-        assert (first.wait(), second.wait()) == (0, 0)
+        queue = rq.Queue(name, connection=server)
+        jobs = [queue.enqueue("jobs.update_order", ORDER) for _ in range(updates)]
+        # A worker can take a minute to exit, because it waits for its subscription's thread.
+        with running(worker), running(worker):
+            until(lambda: all(job.is_finished or job.is_failed for job in jobs))
+        assert all(job.is_finished for job in jobs)
     shop.assert_serialized(ORDER, updates)
 
 
