@@ -1,6 +1,7 @@
 package redlatch
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -77,12 +78,8 @@ type Options struct {
 
 // check validates the options and applies their defaults.
 func (o Options) check(f driver.Features) (Options, error) {
-	if o.TTL == 0 {
-		o.TTL = DefaultTTL
-	}
-	if o.AttemptWait == 0 {
-		o.AttemptWait = DefaultAttemptWait
-	}
+	o.TTL = cmp.Or(o.TTL, DefaultTTL)
+	o.AttemptWait = cmp.Or(o.AttemptWait, DefaultAttemptWait)
 	given := o.TTL
 	o.TTL = ceilMillisecond(o.TTL)
 	switch {
