@@ -151,6 +151,27 @@ def test_copy_reads_the_current_value_of_any_variable(monkeypatch, tmp_path):
             assert observer.who("x").holders
 
 
+def test_copy_finds_a_relative_configuration_in_the_current_directory(monkeypatch, tmp_path):
+    monkeypatch.setenv("REDLATCH_CONFIG", "relative.toml")
+    client = redlatch.Client()
+    for directory in tmp_path / "first", tmp_path / "second":
+        directory.mkdir()
+        (directory / "relative.toml").write_text(f'namespace = "{directory.name}"\n')
+        monkeypatch.chdir(directory)
+        with send(client).lock("x"), redlatch.Client() as observer:
+            assert observer.who("x").holders
+
+
+@pytest.mark.unix
+def test_copies_share_an_agent_in_a_removed_directory(monkeypatch, tmp_path):
+    directory = tmp_path / "removed"
+    directory.mkdir()
+    monkeypatch.chdir(directory)
+    directory.rmdir()
+    client = redlatch.Client("mem:")
+    assert process_of(send(client)) is process_of(send(client))
+
+
 def test_shared_agent_calls_the_newest_password_function(restartable_redis):
     def set_password(text):
         restartable_redis.call("ACL", "SETUSER", "app", "on", "resetpass", f">{text}", "~*", "&*")
@@ -214,6 +235,26 @@ def test_close_of_a_copy_keeps_the_minimum_hold_and_records_the_run():
         other.acquire("x", wait=0)
     other.close()  # the agent writes the history before it exits
     assert "x: failed" in command("history", "x")
+
+
+def test_close_of_a_copy_uses_no_attempts_for_its_waits():
+    def attempt(client):
+        with client.once("x", every=LONG, attempts=2, wait=LONG):
+            pass
+
+    client = redlatch.Client()
+    closed, other = send(client), send(client)
+    process_of(other)
+    with (
+        ThreadPoolExecutor() as pool,
+        pytest.raises(redlatch.LockLost),
+        closed.once("x", every=LONG, attempts=2),
+    ):
+        wait = pool.submit(attempt, closed)
+        until(lambda: other.who("x").waiters)
+        closed.close()
+    assert isinstance(wait.exception(), redlatch.Unavailable)
+    attempt(other)
 
 
 def test_close_of_a_copy_stops_its_block_and_its_campaign():
