@@ -34,6 +34,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,12 +131,8 @@ func New(members []Member, o Options) (*Store, error) {
 	if o.NodeTimeout < 0 || o.LongestTTL < 0 {
 		return nil, fmt.Errorf("node timeout %v and longest TTL %v must not be negative; use 0 for the default", o.NodeTimeout, o.LongestTTL)
 	}
-	if o.NodeTimeout == 0 {
-		o.NodeTimeout = lease.InnerTimeout
-	}
-	if o.LongestTTL == 0 {
-		o.LongestTTL = DefaultLongestTTL
-	}
+	o.NodeTimeout = cmp.Or(o.NodeTimeout, lease.InnerTimeout)
+	o.LongestTTL = cmp.Or(o.LongestTTL, DefaultLongestTTL)
 	s := &Store{o: o, ids: make([]string, len(members)), claims: make(map[claimKey]*claim), pending: make(map[claimKey][]memberState), queues: make(map[string]*localQueue), waiting: waitlist.List{OneLooks: true}}
 	s.backlog = batch.NewPipelinedBacklog()
 	s.ctx, s.stop = context.WithCancel(context.Background())
