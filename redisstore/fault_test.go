@@ -71,6 +71,22 @@ func TestServerErrorsAreClassifiedAcrossVersions(t *testing.T) {
 	}
 }
 
+// A candidate logs its store's error.
+func TestUnknownAuthDoesNotQuoteThePassword(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, "127.0.0.1:1", Options{})
+	for _, response := range []string{
+		"ERR unknown command `auth`, with args beginning with: `secret`, ",
+		"ERR unknown command 'auth', with args beginning with: 'user' 'secret' ",
+	} {
+		err := fault(s.explain("n", reported(response)))
+		f, _ := errors.AsType[*driver.Fault](err)
+		if f.Kind != driver.Refused || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: kind %d and message %q, want a refusal without the password", response, f.Kind, err)
+		}
+	}
+}
+
 func TestRejectedLoginDiffersFromMissingPermission(t *testing.T) {
 	t.Parallel()
 	for answer, want := range map[string]bool{
