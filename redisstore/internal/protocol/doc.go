@@ -12,5 +12,5 @@
 //	client.go, cluster.go  the kinds of go-redis client; migration.go renews in a migrating slot
 //	errors.go              the codes of server errors, whose wording differs between versions
 //
-// The tests are in redisstore, which runs the operations on real servers.
+// Most tests are in redisstore, which runs the operations on real servers.
 package protocol

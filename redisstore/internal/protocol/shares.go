@@ -51,9 +51,10 @@ func otherMode(c lease.Claim, capacity int) error {
 
 // shareEntries returns the unexpired shares, ordered by ticket.
 func shareEntries(r Reply, c sharedLock, shares map[string]string) []lease.Entry {
+	now := r.Now.Truncate(time.Millisecond) // as in the scripts
 	var all []lease.Entry
 	for id, text := range shares {
-		if e, ok := shareEntry(id, text, c.capacity); ok && !e.Expires.Before(r.Now) {
+		if e, ok := shareEntry(id, text, c.capacity); ok && !e.Expires.Before(now) {
 			all = append(all, e)
 		}
 	}
