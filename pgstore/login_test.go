@@ -53,11 +53,35 @@ func TestPoolersRejectionOfAPasswordPausesLogins(t *testing.T) {
 // After the others, the next attempt of the same login can succeed, as with sslmode=prefer.
 func TestDirectorysRejectionPausesLogins(t *testing.T) {
 	t.Parallel()
+	server := servertest.Postgres(t)
+	setRules := func(method string) {
+		rules := "host all checked 127.0.0.1/32 " + method + "\n" +
+			"host all rejected 127.0.0.1/32 reject\nhost all postgres 127.0.0.1/32 trust\nlocal all all trust\n"
+		if err := os.WriteFile(strings.TrimSpace(server.Query("SHOW hba_file")), []byte(rules), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	setRules(failingLDAP(t))
+	invalidRules := server.Query("SELECT count(*) FROM pg_hba_file_rules WHERE error IS NOT NULL")
+	if lacksLDAP := strings.TrimSpace(invalidRules) != "0"; lacksLDAP {
+		setRules(failingRADIUS(t))
+	}
+	server.Restart()
+	for user, pauses := range map[string]bool{"checked": true, "rejected": false, "unlisted": false} {
+		config, paused := startLoginPause(t, with(server.URL(), "password=first&user="+user))
+		if _, err := pgx.ConnectConfig(t.Context(), config); state(err) != "28000" || paused() != pauses {
+			t.Errorf("%s: the login returned %v, and paused is %v", user, err, paused())
+		}
+	}
+}
+
+// failingLDAP returns a method for pg_hba.conf whose server closes every connection.
+func failingLDAP(t *testing.T) string {
 	directory, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer directory.Close()
+	t.Cleanup(func() { directory.Close() })
 	go func() {
 		for {
 			conn, err := directory.Accept()
@@ -67,19 +91,17 @@ func TestDirectorysRejectionPausesLogins(t *testing.T) {
 			conn.Close()
 		}
 	}()
-	server := servertest.Postgres(t)
-	rules := fmt.Sprintf("host all checked 127.0.0.1/32 ldap ldapserver=127.0.0.1 ldapport=%d ldapprefix=\"cn=\"\n", directory.Addr().(*net.TCPAddr).Port) +
-		"host all rejected 127.0.0.1/32 reject\nhost all postgres 127.0.0.1/32 trust\nlocal all all trust\n"
-	if err := os.WriteFile(strings.TrimSpace(server.Query("SHOW hba_file")), []byte(rules), 0o600); err != nil {
+	return fmt.Sprintf(`ldap ldapserver=127.0.0.1 ldapport=%d ldapprefix="cn="`, directory.Addr().(*net.TCPAddr).Port)
+}
+
+// failingRADIUS returns a method for pg_hba.conf whose server never responds. PostgreSQL waits 3 s for it.
+func failingRADIUS(t *testing.T) string {
+	directory, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
 		t.Fatal(err)
 	}
-	server.Restart()
-	for user, pauses := range map[string]bool{"checked": true, "rejected": false, "unlisted": false} {
-		config, paused := startLoginPause(t, with(server.URL(), "password=first&user="+user))
-		if _, err := pgx.ConnectConfig(t.Context(), config); state(err) != "28000" || paused() != pauses {
-			t.Errorf("%s: the login returned %v, and paused is %v", user, err, paused())
-		}
-	}
+	t.Cleanup(func() { directory.Close() })
+	return fmt.Sprintf("radius radiusservers=127.0.0.1 radiusports=%d radiussecrets=secret", directory.LocalAddr().(*net.UDPAddr).Port)
 }
 
 func TestPoolersOtherErrorsDoNotPauseLogins(t *testing.T) {
