@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redlatch/redlatch v0.0.0-20261231022948-e1e289b830b0
+	github.com/redlatch/redlatch v0.0.0-20261231040212-add160c294d7
 )
 
 require (
