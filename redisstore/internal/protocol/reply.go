@@ -221,11 +221,7 @@ func SealText(s lease.Seal) string {
 			v.Set(key, value)
 		}
 	}
-	victim := s.Victim
-	if victim == "" {
-		victim = NoVictim
-	}
-	return victim + v.Encode()
+	return cmp.Or(s.Victim, NoVictim) + v.Encode()
 }
 
 // ParseSeal parses a stored seal that expires after left.
