@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import gc
+import itertools
 import os
 import pickle
 import threading
@@ -12,6 +13,7 @@ import pytest
 
 import redlatch
 import redlatch.testing
+from redlatch import _protocol
 from redlatch._agent import _supervisor
 from redlatch._agent._blocking import BlockingConnection, run
 from support import LONG, agent_pid, assert_released, command, is_held, kill_agent, until
@@ -237,7 +239,11 @@ def test_close_of_a_copy_keeps_the_minimum_hold_and_records_the_run():
     assert "x: failed" in command("history", "x")
 
 
-def test_close_of_a_copy_uses_no_attempts_for_its_waits():
+@pytest.mark.parametrize("id_step", [1, -1], ids=["newer wait", "older wait"])
+def test_close_of_a_copy_uses_no_attempts_for_its_waits(id_step, monkeypatch):
+    # The requests of several threads can reach the store in any order of their IDs.
+    monkeypatch.setattr(_protocol, "_ids", itertools.count(1_000_000, id_step))
+
     def attempt(client):
         with client.once("x", every=LONG, attempts=2, wait=LONG):
             pass
