@@ -87,6 +87,25 @@ func TestUnknownAuthDoesNotQuoteThePassword(t *testing.T) {
 	}
 }
 
+func TestQueriesOnAServerWithoutAuthDoNotQuoteThePassword(t *testing.T) {
+	t.Parallel()
+	server := serve(t, "--rename-command", "AUTH", "", "--rename-command", "HELLO", "")
+	s := storeWith(t, &redis.Options{Addr: server.Addr(), Password: "secret"}, Options{})
+	errs := map[string]error{"Names": nil}
+	_, errs["Inspect"] = s.Inspect(t.Context(), "n")
+	_, errs["KeyHolder"] = s.KeyHolder(t.Context(), "n")
+	_, errs["Node"] = s.Node(t.Context())
+	for _, err := range s.Names(t.Context(), "") {
+		errs["Names"] = err
+	}
+	for method, err := range errs {
+		f, isFault := errors.AsType[*driver.Fault](err)
+		if !isFault || f.Kind != driver.Refused || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%s: %v, want a refusal without the password", method, err)
+		}
+	}
+}
+
 func TestRejectedLoginDiffersFromMissingPermission(t *testing.T) {
 	t.Parallel()
 	for answer, want := range map[string]bool{
