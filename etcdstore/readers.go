@@ -1,6 +1,7 @@
 package etcdstore
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -33,9 +34,7 @@ func (s *Store) rememberReaders(v *view, q *lease.Queue, results []joinResult, r
 	next := *v
 	next.entries, next.remembered = []lease.Entry{first}, true
 	next.last, next.ticketRevision = q.Last, revision
-	if next.ticketCreated == 0 {
-		next.ticketCreated = revision
-	}
+	next.ticketCreated = cmp.Or(next.ticketCreated, revision)
 	s.readers.Store(&next)
 }
 
