@@ -6,6 +6,7 @@ import gc
 import itertools
 import os
 import pickle
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -159,6 +160,21 @@ def test_copy_finds_a_relative_configuration_in_the_current_directory(monkeypatc
     for directory in tmp_path / "first", tmp_path / "second":
         directory.mkdir()
         (directory / "relative.toml").write_text(f'namespace = "{directory.name}"\n')
+        monkeypatch.chdir(directory)
+        with send(client).lock("x"), redlatch.Client() as observer:
+            assert observer.who("x").holders
+
+
+@pytest.mark.unix
+def test_copy_finds_a_relative_home_in_the_current_directory(monkeypatch, tmp_path):
+    monkeypatch.setenv("HOME", ".")
+    monkeypatch.delenv("XDG_CONFIG_HOME", raising=False)
+    user_directory = "Library/Application Support" if sys.platform == "darwin" else ".config"
+    client = redlatch.Client()
+    for directory in tmp_path / "first", tmp_path / "second":
+        file = directory / user_directory / "redlatch" / "config.toml"
+        file.parent.mkdir(parents=True)
+        file.write_text(f'namespace = "{directory.name}"\n')
         monkeypatch.chdir(directory)
         with send(client).lock("x"), redlatch.Client() as observer:
             assert observer.who("x").holders
