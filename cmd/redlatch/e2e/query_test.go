@@ -112,8 +112,13 @@ func TestALongerRenewalIsSeen(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	token := acquired(t, store, "--ttl", "1h", "x")
+	holder := func() map[string]any {
+		return document(t, start(t, store, "who", "--json", "x").want(0).out.String())["holders"].([]any)[0].(map[string]any)
+	}
+	// Times are printed in milliseconds, and two commands can run within one.
+	servertest.Eventually(t, waitTimeout, "the store's clock to advance", func() bool { return holder()["age_ms"].(float64) >= 1 })
 	start(t, store, "renew", "--ttl", "2h", "x", token).want(0)
-	h := document(t, start(t, store, "who", "--json", "x").want(0).out.String())["holders"].([]any)[0].(map[string]any)
+	h := holder()
 	if h["ttl_ms"] != 2*3600_000.0 || !parseTime(t, h["renewed_at"]).After(parseTime(t, h["acquired_at"])) {
 		t.Errorf("after a renewal for two hours who printed %v", h)
 	}
