@@ -11,6 +11,7 @@ import sys
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 from unittest.mock import Mock
 from urllib.parse import urlsplit
 
@@ -31,12 +32,17 @@ def test_namespace_prefixes_names() -> None:
 
 
 def test_configured_ttl_and_default_margin_apply() -> None:
+    def listed_holder() -> Any:
+        return json.loads(command("ls", "--json"))["locks"][0]["holders"][0]
+
     Path(os.environ["REDLATCH_CONFIG"]).write_text('[locks."x"]\nttl = "100s"\n')
     with redlatch.lock("x") as held:
         assert (
             held._hold.deadline - redlatch._system._platform.now() <= 98.01
         )  # 1 s each of drift and margin
-        assert json.loads(command("ls", "--json"))["locks"][0]["holders"][0]["ttl_ms"] == 100_000
+        # The TTL is null until the store's clock advances, which can take 16 ms on Windows.
+        until(lambda: listed_holder()["age_ms"] > 0)
+        assert listed_holder()["ttl_ms"] == 100_000
 
 
 @pytest.mark.parametrize(
