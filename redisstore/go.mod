@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redlatch/redlatch v0.0.0-20261231040212-add160c294d7
+	github.com/redlatch/redlatch v0.0.0-20261231052042-b004fe9856aa
 )
 
 require (
