@@ -1,4 +1,4 @@
-"""Installs and runs the recipes of docs/python/recipes.md as they are printed."""
+"""Installs and runs the recipes of docs/python/recipes.md and orms.md as they are printed."""
 
 import contextlib
 import http.client
@@ -15,6 +15,7 @@ import shop
 from golang import REPOSITORY
 
 _PAGE = (REPOSITORY / "docs/python/recipes.md").read_text(encoding="utf-8")
+_ORM_PAGE = (REPOSITORY / "docs/python/orms.md").read_text(encoding="utf-8")
 
 # These programs follow the advice that the page gives without an example.
 _APSCHEDULER = """
@@ -80,6 +81,7 @@ def install():
     """Write module shop and each recipe to the working directory. A comment names the file."""
     shutil.copy(shop.__file__, ".")
     write_files(_PAGE)
+    write_files(_ORM_PAGE)
     write("schedule.py", _APSCHEDULER)
     write("wsgi.py", _GUNICORN)
     write("batch.py", _MULTIPROCESSING)
