@@ -44,7 +44,7 @@ func markdownFiles(t *testing.T) map[string]string {
 // pages is like markdownFiles, but returns only the manual and the repository's top-level pages.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
-	topLevel := []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"}
+	topLevel := []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "DEVELOPING.md", "RELEASING.md", "SECURITY.md"}
 	texts := markdownFiles(t)
 	maps.DeleteFunc(texts, func(path, _ string) bool {
 		return !strings.HasPrefix(path, "docs/") && !slices.Contains(topLevel, path)
@@ -119,6 +119,22 @@ func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 		case page == "docs/upgrading.md":
 		case len(found) > 0:
 			t.Errorf("%s mentions %q: move that to CHANGELOG.md or docs/upgrading.md", page, found)
+		}
+	}
+}
+
+// Words are counted as by wc -w, so code and tables count too.
+func TestPagesAreShort(t *testing.T) {
+	const maxWords = 1600
+	exempt := []string{
+		"ARCHITECTURE.md", // it is not part of the manual, and lists every package
+		"CHANGELOG.md",
+		"docs/reference/python.md", // it is generated
+	}
+	for page, text := range pages(t) {
+		words := len(strings.Fields(text))
+		if words > maxWords && !slices.Contains(exempt, page) {
+			t.Errorf("%s has %d words, want at most %d: move a topic to its own page", page, words, maxWords)
 		}
 	}
 }
