@@ -202,9 +202,12 @@ func TestArchitectureNamesEveryInternalPackage(t *testing.T) {
 }
 
 // anchors returns the link fragments of a page's headings: lowercase, with hyphens for spaces and
-// no punctuation.
+// no punctuation. It also returns the IDs of the page's HTML anchors.
 func anchors(page string) map[string]bool {
 	names := make(map[string]bool)
+	for _, m := range regexp.MustCompile(`<a id="([^"]+)">`).FindAllStringSubmatch(page, -1) {
+		names[m[1]] = true
+	}
 	for line := range strings.Lines(fence.ReplaceAllString(page, "")) {
 		if title := strings.TrimLeft(line, "#"); title != line {
 			title = regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), "")

@@ -8,10 +8,18 @@ from ._system import _platform
 
 
 class Event(NamedTuple):
-    """The end of a wait or of a hold.
+    """The end of a wait or of a hold, which a `Client` reports to its `on_event` function.
 
-    If once or fill finds a result in the lock store, the wait is refused with AlreadyDone. A fresh
-    hit in the application's cache has no event. Nor has a reentrant call that shares a lock.
+    ```python
+    redlatch.configure(on_event=lambda event: print(event.kind, event.name))
+
+    with redlatch.lock("deploy"):  # prints: acquired deploy
+        pass
+    ```
+
+    If `once` or `fill` finds a result in the lock store, the wait is refused with `AlreadyDone`. A
+    fresh hit in the application's cache has no event. Nor has a `reentrant` call that shares a
+    lock.
     """
 
     kind: Literal["acquired", "refused", "released", "lost"]

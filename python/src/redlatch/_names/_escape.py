@@ -8,9 +8,21 @@ _PLAIN = _LEADING | frozenset(b"-_.")
 
 
 def escape(text: str | bytes) -> str:
-    """Turn any text, such as a URL, into one segment of a lock name, of at most 64 characters.
+    """Turn any text, such as a URL or a path, into one segment of a lock name.
 
-    Different texts give different segments. Long text is cut and ends with its SHA-256 hash.
+    ```python
+    with redlatch.lock("pages/" + redlatch.escape("/shop?page=2")) as held:
+        print(held.name)  # prints: pages/%2Fshop%3Fpage%3D2
+    ```
+
+    Args:
+        text (str | bytes): Any text, of any length. Required.
+
+    Returns:
+        At most 64 characters. Different texts give different segments. Long text is cut and ends
+        with its SHA-256 hash.
+
+    In the name of a decorator, write `"pages/{url:escape}"` instead.
     """
     if not isinstance(text, (str, bytes)):
         raise TypeError(f"text must be a str or bytes, not {type(text).__name__}")
