@@ -25,7 +25,7 @@ PERMITTED = {
     "testing": {"_agent"},
     "_client": {"_events", "_agent", "_holds", "_cache"},
     "_version": set(),
-    "__init__": {"_version", "_events", "_names", "_holds", "_cache", "_client"},
+    "__init__": {"_version", "_events", "_agent", "_names", "_holds", "_cache", "_client"},
     "__main__": {"_system"},
 }
 
