@@ -258,3 +258,14 @@ def test_warning_is_printed_by_a_program_without_logging():
     ).stderr.splitlines()
     assert lines[:2] == ["on_event failed for lock '100%'", "Traceback (most recent call last):"]
     assert lines[-1] == "ZeroDivisionError: division by zero"
+
+
+def test_warning_reaches_a_file_that_has_replaced_stderr(tmp_path):
+    program = """
+        import os, sys, redlatch
+        sys.stderr = open("log", "w")
+        redlatch._log.warning("lock %r was lost", "x")
+        os._exit("logging" in sys.modules)
+    """
+    subprocess.run([sys.executable, "-c", textwrap.dedent(program)], cwd=tmp_path, check=True)
+    assert (tmp_path / "log").read_text() == "lock 'x' was lost\n"
