@@ -73,14 +73,17 @@ def test_missing_execute_permission_is_named(monkeypatch, tmp_path):
 
 
 @pytest.mark.unix
-def test_command_of_an_unzipped_wheel_is_found(monkeypatch, tmp_path):
-    command = tmp_path / "redlatch-1.2.3.data" / "scripts" / "redlatch"
+@pytest.mark.parametrize(
+    "directory", ["redlatch-1.2.3.data/scripts", ".prefix/bin"], ids=["unzip", "pex"]
+)
+def test_command_of_an_unpacked_wheel_is_found(directory, monkeypatch, tmp_path):
+    command = tmp_path / directory / "redlatch"
     command.parent.mkdir(parents=True)
     command.touch()
     monkeypatch.delenv("REDLATCH_BIN")
     monkeypatch.setattr(_binary, "__file__", str(tmp_path / "redlatch" / "_system" / "_binary.py"))
     monkeypatch.setattr("sysconfig.get_path", lambda *_: str(tmp_path))
-    with pytest.raises(OSError, match=r"data/scripts/redlatch is not executable"):
+    with pytest.raises(OSError, match=f"{directory}/redlatch is not executable"):
         _binary.find()
     command.chmod(0o755)
     assert _binary.find() == str(command)
