@@ -37,7 +37,7 @@ def test_tasks_continue_in_order_of_arrival(canceled, monkeypatch):
 
     asyncio.run(main())
     assert continued == [number for number in range(len(tasks)) if number not in canceled]
-    assert not supervisor._current.start_queues
+    assert not supervisor._current.pool.start_queues
 
 
 async def errors_of_three_tasks():

@@ -91,6 +91,9 @@ class MultiplexedConnection(Connection):
             if timer:
                 timer.cancel()
 
+    async def call_all(self, requests: list[Message]) -> None:
+        await asyncio.gather(*map(self.call, requests))
+
     def post(self, request: Message) -> None:
         if not self._loop.is_closed():  # otherwise the socket closes after its last hold
             self._loop.call_soon_threadsafe(self._send, request)
