@@ -91,11 +91,13 @@ def with_members(entry: Entry, problems: list[str]) -> list[Entry]:
 
 
 def members(entry: Entry) -> list[Entry]:
-    """Return the members that need their own entries. Inherited ones are under their base class."""
+    """Return the members that need their own entries. A public base class has its own."""
     cls = entry.definition
+    has_public_base = any(str(base) in cls.package.exports for base in cls.bases)
+    candidates = cls.members if has_public_base else cls.all_members
     extends_redis_py = any(str(base).startswith("redis.") for base in cls.bases)
     found = []
-    for name, member in cls.members.items():
+    for name, member in candidates.items():
         is_listed_as_function = entry.name == "Client" and name in cls.parent.exports
         is_documented_by_redis_py = extends_redis_py and not member.docstring
         is_documented_by_class = f"\n    {name} (" in entry.docstring
