@@ -14,8 +14,10 @@ A public docstring has one sentence, a fenced example, these sections, and then 
         LockHeld: Text.
 
 A class can also have Attributes. A public name in backquotes becomes a link to its entry, and a
-path such as docs/fencing.md becomes a link to that page. python/tests/test_reference.py compares
-the docstrings with the code.
+path such as docs/fencing.md becomes a link to that page.
+
+python/tests/test_reference.py runs each example, and expects the line of each "# prints:" comment.
+A default that is not in the signature needs a probe in test_reference_defaults.py.
 """
 
 import re
@@ -131,18 +133,16 @@ def declaration(entry: Entry) -> str | None:
     definition = entry.definition
     if definition.is_function:
         keyword = "async def" if "async" in definition.labels else "def"
-        return signature(f"{keyword} {definition.name}", definition, f" -> {definition.returns}")
+        return signature(f"{keyword} {definition.name}", definition)
     if definition.is_attribute and definition.annotation:
         return f"{definition.name}: {definition.annotation}"
-    if not definition.is_class:
-        return None
-    if "Args:" in entry.docstring:  # other constructors are private
-        return signature(f"class {definition.name}", definition["__init__"], "")
+    if definition.is_class and "Args:" in entry.docstring:  # other constructors are private
+        return signature(f"class {definition.name}", definition["__init__"])
     return None
 
 
-def signature(prefix: str, function: Definition, suffix: str) -> str:
-    """Omit the types of the parameters, because the list of arguments has them."""
+def signature(prefix: str, function: Definition) -> str:
+    """Omit the annotations, which use private aliases. The docstring states the types."""
     stars = {ParameterKind.var_positional: "*", ParameterKind.var_keyword: "**"}
     parts = []
     for parameter in function.parameters:
@@ -155,7 +155,5 @@ def signature(prefix: str, function: Definition, suffix: str) -> str:
             parts.append(f"{parameter.name}={default}")
         elif parameter.name != "self":
             parts.append(parameter.name)
-    if function.decorators:  # a decorator such as contextmanager replaces the result
-        suffix = ""
-    line = f"{prefix}({', '.join(parts)}){suffix}"
+    line = f"{prefix}({', '.join(parts)})"
     return textwrap.fill(line, SIGNATURE_WIDTH, subsequent_indent=" " * len(f"{prefix}("))
