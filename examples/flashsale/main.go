@@ -1,4 +1,6 @@
 // Flashsale offers 10 items to 200 concurrent buyers without overselling. It needs a Redis server.
+//
+// Every buyer waits for its turn. For a larger crowd, see docs/operations/bursts.md#shedding-load.
 package main
 
 import (

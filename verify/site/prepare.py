@@ -1,8 +1,9 @@
 """Writes the input of the site's generator to a directory. Run it in the repository's root.
 
-The pages are copies of docs/, with the generated reference inserted into those of docs/reference.
+The pages are copies of docs/ and the changelog. It inserts the version and the generated reference.
 """
 
+import os
 import re
 import shutil
 import sys
@@ -16,9 +17,13 @@ from pymdownx.slugs import slugify
 TOOLS = Path(__file__).parent
 CONFIG = TOOLS / "zensical.toml"
 DOCS = Path("docs")
+INDEX = DOCS / "README.md"
+CHANGELOG = Path("CHANGELOG.md")
+VERSION = Path("cmd/redlatch/internal/buildinfo/version.txt")
 SOURCE_URL = "https://github.com/redlatch/redlatch/blob/main"
 
 REFERENCE_MARKER = "<!-- On the site, the generated reference replaces the rest of this page. -->"
+VERSION_MARKER = "<!-- On the site, the version replaces this comment. -->"
 EXCLUDE_FROM_SEARCH = "---\nsearch:\n  exclude: true\n---\n\n"
 
 CODE_BLOCK = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
@@ -32,21 +37,30 @@ def anchors(page: Path) -> set[str]:
     return {slugify(case="lower")(title, "-") for title in HEADING.findall(prose)}
 
 
-def link_to_source(page: Path, prose: str, problems: list[str]) -> str:
-    """Point the links that leave docs/ at the repository. The generator checks those to pages."""
+def site_path(file: Path) -> Path:
+    """Return the path that a file of the repository has in the generator's input."""
+    return DOCS / "changelog.md" if file == CHANGELOG else file
+
+
+def convert_links(page: Path, prose: str, problems: list[str]) -> str:
+    """Point each link at the site's copy of its file, or else at the repository.
+
+    The generator checks the anchors of the links that stay on the site.
+    """
 
     def replace(link: re.Match[str]) -> str:
         path, anchor = link.groups()
-        target = (page.parent / path).resolve()
-        if not target.exists() or not target.is_relative_to(Path.cwd()):
+        resolved = (page.parent / path).resolve()
+        if not resolved.exists() or not resolved.is_relative_to(Path.cwd()):
             problems.append(f"{page}: {link[0]}: the repository has no such file")
             return link[0]
-        if target.is_relative_to(DOCS.resolve()):
-            return link[0]
+        target = site_path(resolved.relative_to(Path.cwd()))
+        fragment = f"#{anchor}" if anchor else ""
+        if target.is_relative_to(DOCS):
+            return os.path.relpath(target, site_path(page).parent) + fragment
         if anchor and target.suffix == ".md" and anchor not in anchors(target):
             problems.append(f"{page}: {link[0]}: that page has no such heading")
-        url = f"{SOURCE_URL}/{target.relative_to(Path.cwd()).as_posix()}"
-        return f"{url}#{anchor}" if anchor else url
+        return f"{SOURCE_URL}/{target.as_posix()}{fragment}"
 
     return RELATIVE_LINK.sub(replace, prose)
 
@@ -59,8 +73,19 @@ def indent_list_contents(prose: str) -> str:
 def convert(page: Path, problems: list[str]) -> str:
     """Return a page that was written for GitHub in the form that the generator needs."""
     parts = CODE_BLOCK.split(page.read_text(encoding="utf-8"))
-    parts[::2] = [indent_list_contents(link_to_source(page, p, problems)) for p in parts[::2]]
+    parts[::2] = [indent_list_contents(convert_links(page, p, problems)) for p in parts[::2]]
     return "".join(parts)
+
+
+def insert_version(text: str) -> str:
+    version = VERSION.read_text(encoding="utf-8").strip()
+    before, after = text.split(VERSION_MARKER)
+    return f"{before}This is the manual of [version {version}](changelog.md).{after}"
+
+
+def exclude_sections_from_search(text: str) -> str:
+    """Leave only a page's title and introduction in the search index."""
+    return re.sub(r"^##+ .*", r"\g<0> { data-search-exclude }", text, flags=re.MULTILINE)
 
 
 def navigation_targets(entry: object) -> Iterator[object]:
@@ -85,15 +110,18 @@ def check_navigation(pages: list[Path], problems: list[str]) -> None:
 
 def main(output: Path) -> None:
     problems: list[str] = []
-    pages = sorted(DOCS.rglob("*.md"))
-    check_navigation(pages, problems)
-    texts = {page: convert(page, problems) for page in pages}
+    sources = [*sorted(DOCS.rglob("*.md")), CHANGELOG]
+    texts = {site_path(source): convert(source, problems) for source in sources}
+    check_navigation(list(texts), problems)
     for name, generated in ("python", reference.python(problems)), ("command", reference.command()):
         page = DOCS / "reference" / f"{name}.md"
         introduction, _ = texts[page].split(REFERENCE_MARKER)
         texts[page] = introduction + generated
     # The index only names topics, so a search should find their pages instead.
-    texts[DOCS / "README.md"] = EXCLUDE_FROM_SEARCH + texts[DOCS / "README.md"]
+    texts[INDEX] = EXCLUDE_FROM_SEARCH + insert_version(texts[INDEX])
+    # These pages use a guide's words for other purposes, and would outrank that guide.
+    for page in site_path(CHANGELOG), *DOCS.glob("extending/agent-*.md"):
+        texts[page] = exclude_sections_from_search(texts[page])
     if problems:
         sys.exit("\n".join(f"docs: {problem}" for problem in problems))
 
