@@ -8,7 +8,7 @@ import redlatch
 
 @dataclass
 class Order:
-    """A database row. With SQL, also call held.guard_transaction to reject a paused holder."""
+    """An order in memory. Read a database row inside the lock, as docs/python/orms.md shows."""
 
     id: int
     shipped: bool = False

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
 import pytest
@@ -62,4 +63,20 @@ def test_workers_share_one_refresh_of_a_token(start, name, redis_url, tmp_path):
             assert {worker.read() for worker in workers} == {token}
             assert 1200 < cache.ttl(key) <= 1740
             cache.expire(key, 0)
+    assert len(shop.recorded("token")) == 2
+
+
+@pytest.mark.parametrize("account", [7, "https://id.example/東京 "])
+def test_rejections_of_one_token_cause_one_refresh(account):
+    tokens = {}
+    exec(pages.example(PAGE, "oauth_token"), tokens)
+
+    def replace(rejected):
+        tokens["discard_token"](account, rejected)
+        return tokens["oauth_token"](account)["access_token"]
+
+    with tokens["cache"], ThreadPoolExecutor(4) as pool:
+        revoked = tokens["oauth_token"](account)
+        # Four rejections arrive together, and the others after the refresh.
+        assert set(pool.map(replace, [revoked] * 12)) == {f"{account}-2"}
     assert len(shop.recorded("token")) == 2
