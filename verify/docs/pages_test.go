@@ -69,6 +69,10 @@ func blocks(page, language string) []string {
 }
 
 func TestLinksResolve(t *testing.T) {
+	anchorsByPath := make(map[string]map[string]bool)
+	for page, text := range markdownFiles(t) {
+		anchorsByPath[filepath.Join(root, page)] = anchors(text)
+	}
 	seen := 0
 	for page, text := range markdownFiles(t) {
 		for _, m := range link.FindAllStringSubmatch(fence.ReplaceAllString(text, ""), -1) {
@@ -85,12 +89,8 @@ func TestLinksResolve(t *testing.T) {
 				t.Errorf("%s: %s: %v", page, m[1], err)
 				continue
 			}
-			if heading == "" {
-				continue
-			}
-			text, err := os.ReadFile(target)
-			if err != nil || !anchors(string(text))[heading] {
-				t.Errorf("%s: %s has no such heading (%v)", page, m[1], err)
+			if heading != "" && !anchorsByPath[target][heading] {
+				t.Errorf("%s: %s has no such heading", page, m[1])
 			}
 		}
 	}
