@@ -115,7 +115,7 @@ class Formatter:
             if found := self.entries.get(f"{scope}.{name}"):
                 return found.anchor
             scope, _, _ = scope.rpartition(".")
-        is_qualified = name.startswith("redlatch.")
+        is_qualified = "." in name
         if self.entry.name.startswith("redis_py") and not is_qualified:
             return None  # there, names such as lock and acquire are redis-py's
         if found := self.entries.get(name.removeprefix("redlatch.")):
