@@ -1,5 +1,6 @@
 """Runs the scenario in its argument with Dask, joblib or cachetools.
 
+A second argument is the example of the manual that the scenario runs.
 The functions of a main module are pickled by value, as those of a script or a notebook are.
 """
 
@@ -47,16 +48,33 @@ def check_tasks():
         assert sorted(len(pids) for _, pids in seen) == [1, 1], seen
 
 
-def check_configure():
+def check_delayed(example):
+    def is_locked(day):
+        return bool(redlatch.who(f"partitions/{day}").holders)
+
+    names = {"__name__": __name__, "dask": dask, "redlatch": redlatch, "is_locked": is_locked}
+    example = example.replace("@app.task", "@dask.delayed").replace("...", "return is_locked(day)")
+    exec(example, names)
+    with cluster():
+        assert names["compact"]("monday").compute()
+
+
+def check_configure(example):
     def enters():
         return redlatch.mutex("table").acquire(blocking=False)
 
+    def enters_with_imported_name():
+        return mutex("table").acquire(blocking=False)
+
+    mutex = redlatch.mutex
     url = f"file:{tempfile.mkdtemp(dir=os.getcwd())}"
-    with cluster() as workers, redlatch.Client(url) as driver, driver.lock("table"):
-        workers.run(redlatch.configure, url)
+    with cluster() as workers, redlatch.Client(url, namespace="shop").lock("table"):
+        exec(example, {"redlatch": redlatch, "client": workers, "url": url})
+        assert not enters()
         assert list(workers.run(enters).values()) == [False, False]
         workers.run(redlatch.close)
         assert list(workers.run(agents).values()) == [(), ()]
+        assert not workers.submit(enters_with_imported_name).result()
 
 
 class Target:
@@ -75,17 +93,17 @@ class Target:
         os.rmdir(f"{self.path}.writing")
 
 
-def check_store():
-    data = dask.array.arange(100, chunks=1)
-    target = Target(100)
-    with cluster() as workers:
-        dask.array.store(data, target, lock=redlatch.mutex("output.nc"))
-        assert max(map(len, workers.run(agents).values())) == 1
-    assert numpy.load(target.path).tolist() == list(range(100))
+def check_store(example):
+    def store():
+        data, target = dask.array.arange(100, chunks=1), Target(100)
+        exec(example, {"dask": dask, "redlatch": redlatch, "data": data, "target": target})
+        assert numpy.load(target.path).tolist() == list(range(100))
 
-    target = Target(100)
-    dask.array.store(data, target, lock=redlatch.mutex("output.nc"), scheduler="threads")
-    assert numpy.load(target.path).tolist() == list(range(100))
+    with cluster() as workers:
+        store()
+        assert max(map(len, workers.run(agents).values())) == 1
+    with dask.config.set(scheduler="threads"):
+        store()
 
 
 def check_joblib():
@@ -119,4 +137,4 @@ def check_cachetools():
 
 
 if __name__ == "__main__":
-    globals()[f"check_{sys.argv[1]}"]()
+    globals()[f"check_{sys.argv[1]}"](*sys.argv[2:])
