@@ -273,3 +273,69 @@ func TestCloseReleasesAllLocksIfTheStoreRecovers(t *testing.T) {
 		})
 	}
 }
+
+func TestCrowdThatGivesUpLeavesTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, m := pair(t)
+		m.set(func(m *faultyStore) { m.late = 20 * time.Millisecond })
+		writer := mustLock(t, b, "x", redlatch.Options{})
+		for _, err := range lockTogether(t, a, 300, redlatch.Options{Shared: true, MaxWait: 50 * time.Millisecond}) {
+			mustBe(t, err, redlatch.ErrHeld)
+		}
+		mustUnlock(t, writer)
+		mustBeFreeSoon(t, b, "x")
+	})
+}
+
+// mustLeaveAFewAtATime checks the rate of the n pending withdrawals in a store that responds.
+func mustLeaveAFewAtATime(t *testing.T, m *faultyStore, n int64) {
+	t.Helper()
+	const latency, workers = 20 * time.Millisecond, 8
+	m.leaves.Store(0)
+	m.set(func(m *faultyStore) { m.down, m.hung, m.late = false, false, latency })
+	for sent, start := int64(0), time.Now(); sent < n; {
+		time.Sleep(latency)
+		synctest.Wait()
+		recent := m.leaves.Swap(0)
+		sent += recent
+		if recent > 2*workers || time.Since(start) > time.Minute {
+			t.Fatalf("%d withdrawals within %v, and %d of %d in total", recent, latency, sent, n)
+		}
+	}
+}
+
+func TestEndOfAnOutageCausesNoBurst(t *testing.T) {
+	for name, fault := range map[string]func(*faultyStore){
+		"down": func(m *faultyStore) { m.down = true },
+		"hung": func(m *faultyStore) { m.hung = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, _, m := pair(t)
+				m.set(fault)
+				readers := redlatch.Options{Shared: true, MaxWait: time.Millisecond}
+				lockTogether(t, a, 150, readers)
+				time.Sleep(2 * time.Second)
+				lockTogether(t, a, 150, readers)
+				mustLeaveAFewAtATime(t, m, 300)
+			})
+		})
+	}
+}
+
+// They share no write, so they would fill the connections that releases need.
+func TestWithdrawalsOfDifferentNamesCauseNoBurst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, m := pair(t)
+		m.set(func(m *faultyStore) { m.late = 200 * time.Millisecond })
+		var callers sync.WaitGroup
+		for i := range 100 {
+			callers.Go(func() {
+				_, err := a.Lock(t.Context(), strconv.Itoa(i), redlatch.Options{MaxWait: time.Millisecond})
+				mustBe(t, err, redlatch.ErrUnavailable)
+			})
+		}
+		callers.Wait()
+		mustLeaveAFewAtATime(t, m, 100-8)
+	})
+}

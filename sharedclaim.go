@@ -112,15 +112,41 @@ func (q *localQueue) update(a *attempt) {
 	if a.shared {
 		i := slices.IndexFunc(q.claims, func(c *sharedClaim) bool { return c.attempt == a })
 		q.claims[i].progress = a.progress()
+		if q.updated != nil {
+			close(q.updated)
+			q.updated = nil
+		}
 	}
 }
 
-// pollNow makes the shared claims query the store, unless the result is already known.
-func (q *localQueue) pollNow() {
+// pendingResponse returns a channel that the next update of a shared claim closes, or nil if the
+// store has already queued one.
+func (q *localQueue) pendingResponse() <-chan struct{} {
 	q.queues.mu.Lock()
 	defer q.queues.mu.Unlock()
+	if slices.ContainsFunc(q.claims, func(c *sharedClaim) bool { return !c.ending && c.last.State == lease.Waiting }) {
+		return nil
+	}
+	if q.updated == nil {
+		q.updated = make(chan struct{})
+	}
+	return q.updated
+}
+
+// crowdPollInterval limits the polls of waiters that keep arriving and giving up. In most stores a
+// poll is a write, which competes with the holder's release.
+const crowdPollInterval = 500 * time.Millisecond
+
+// poll makes the shared claims query the store before w gives up, unless the result is already
+// known. The newest waiter polls for all that arrived with it. Any other polls only if the queue
+// has stalled.
+func (w *waiter) poll() {
+	q := w.queue
+	q.queues.mu.Lock()
+	defer q.queues.mu.Unlock()
+	isNewest, stalled := w.element == q.waiters.Back(), elapsed.Now().Sub(q.seenBusy) > crowdPollInterval
 	for _, c := range q.claims {
-		if !q.heldLocally() && elapsed.Now().Sub(c.last.Asked) > minCallTimeout/2 {
+		if (isNewest || stalled) && !q.heldLocally() && elapsed.Now().Sub(c.last.Asked) > minCallTimeout/2 {
 			c.attempt.pollNow()
 		}
 	}

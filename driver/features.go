@@ -29,6 +29,7 @@ type Features struct {
 	ProcessBound  bool          // a hold cannot outlive its process
 	LeasesRestart bool          // a failover restarts leases, so they can outlast their TTL; seals end on time
 	MinTTL        time.Duration // shorter leases are rejected
+	FinalJoin     bool          // Join obeys [lease.Claim].Final
 }
 
 // Covers returns an error that lists the features of want that f lacks. A nonzero want.MinTTL is an

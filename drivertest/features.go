@@ -66,6 +66,7 @@ func tableLine(name string, f driver.Features) string {
 	word(f.ProcessOnly, "process-only")
 	word(f.ProcessBound, "process-bound")
 	word(f.LeasesRestart, "leases-restart")
+	word(f.FinalJoin, "final-join")
 	word(true, "min-ttl="+f.MinTTL.String())
 	return strings.Join(words, " ") + "\n"
 }

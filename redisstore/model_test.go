@@ -278,6 +278,9 @@ func (d *comparison) joinRequest(c *modelClaim) protocol.JoinRequest {
 	if ages := rand.New(rand.NewPCG(d.seed, uint64(d.model.Now))); ages.IntN(3) == 0 { // a separate source keeps existing seeds reproducible
 		j.Age = time.Duration(ages.Int64N(int64(time.Millisecond) << ages.IntN(16)))
 	}
+	if finals := rand.New(rand.NewPCG(uint64(d.model.Now), d.seed)); j.NoWait {
+		j.Final = finals.IntN(2) == 0
+	}
 	if d.rand.IntN(10) == 0 {
 		j.Fence = uint64(d.model.Now + d.rand.Int64N(400000) - 100000)
 	}
@@ -285,11 +288,11 @@ func (d *comparison) joinRequest(c *modelClaim) protocol.JoinRequest {
 }
 
 func (d *comparison) join(c *modelClaim, j protocol.JoinRequest) {
-	d.note("join %s (%v %d/%d) of process %d: ttl %v noWait %v onSeal %d most %d fence %d room %d age %v marker %q hint %v",
-		c.claim.ID, c.claim.Mode, c.claim.Need, c.claim.Slots, c.number, j.TTL, j.NoWait, j.OnSeal, j.MaxWaiters, j.Fence, j.Room, j.Age, j.Marker, j.Hint)
+	d.note("join %s (%v %d/%d) of process %d: ttl %v noWait %v onSeal %d most %d fence %d room %d age %v marker %q hint %v final %v",
+		c.claim.ID, c.claim.Mode, c.claim.Need, c.claim.Slots, c.number, j.TTL, j.NoWait, j.OnSeal, j.MaxWaiters, j.Fence, j.Room, j.Age, j.Marker, j.Hint, j.Final)
 	want := d.model.Join(d.keys.lock(d.name), redismodel.Joining{
 		ID: j.ID, Head: lease.TokenHead(j.ID), Tail: lease.TokenTail(j.Owner), TTL: j.TTL.Milliseconds(), Wait: !j.NoWait,
-		Slots: j.Capacity(), Need: protocol.ShareOf(j.Claim),
+		Slots: j.Capacity(), Need: protocol.ShareOf(j.Claim), Final: j.Final,
 		SealFail: j.OnSeal == lease.SealFail, Most: j.MaxWaiters, Proposed: j.Fence, Room: j.Room, Age: j.Age.Microseconds(), Channel: j.Channel, Marker: j.Marker, Hint: j.Hint,
 	})
 	got, err := d.scripts.Join(d.t.Context(), append(d.keys.keys(d.name, j.ID), d.keys.floor(d.name)), j)

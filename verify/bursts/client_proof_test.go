@@ -33,6 +33,11 @@ const (
 	opOneTryLock  operation = "one_try_lock"  // like opTryLock
 	opOneJob      operation = "one_job"       // like opScheduled, with a slot for each call
 	opOneEntry    operation = "one_entry"     // like opFill, but the first load fails after failingLoadTime
+
+	opOneLock      operation = "one_lock"       // like opLock
+	opOneShortWait operation = "one_short_wait" // waits for up to shortWait
+	opOneShortRead operation = "one_short_read" // like opOneShortWait, but shared
+	opOneRetry     operation = "one_retry"      // makes two attempts, with a claim of its own
 )
 
 // worker.py has the same values.
@@ -40,6 +45,7 @@ const (
 	window          = time.Hour
 	lockWait        = 30 * time.Second
 	briefWait       = time.Second
+	shortWait       = 90 * time.Millisecond
 	failingLoadTime = time.Second
 	crowdName       = "crowd"
 	slotName        = "a"

@@ -93,6 +93,14 @@ func (c *goClient) perform(op operation, name string, work func()) (err error) {
 		err = c.locks.Do(c.ctx, name, redlatch.Options{MaxWait: briefWait}, locked)
 	case opOneReadLock:
 		err = c.locks.Do(c.ctx, crowdName, redlatch.Options{Shared: true, MaxWait: lockWait}, locked)
+	case opOneLock:
+		err = c.locks.Do(c.ctx, crowdName, redlatch.Options{MaxWait: lockWait}, locked)
+	case opOneShortWait:
+		err = c.locks.Do(c.ctx, crowdName, redlatch.Options{MaxWait: shortWait}, locked)
+	case opOneShortRead:
+		err = c.locks.Do(c.ctx, crowdName, redlatch.Options{Shared: true, MaxWait: shortWait}, locked)
+	case opOneRetry:
+		err = c.locks.Do(c.ctx, crowdName, redlatch.Options{MaxAttempts: 2}, locked)
 	case opOneTryLock:
 		err = c.try(crowdName, redlatch.Options{}, work)
 	case opOneJob:

@@ -44,6 +44,7 @@ type cell struct {
 	*deployment
 
 	language string
+	store    string
 	op       operation
 }
 
@@ -71,7 +72,7 @@ func eachCell(t *testing.T, selections []selection, test func(*testing.T, cell))
 				t.Run(store, func(t *testing.T) {
 					d := deployments[store](t)
 					for _, op := range operations {
-						t.Run(string(op), func(t *testing.T) { test(t, cell{deployment: d, language: language, op: op}) })
+						t.Run(string(op), func(t *testing.T) { test(t, cell{deployment: d, language: language, store: store, op: op}) })
 					}
 				})
 			}
@@ -86,7 +87,7 @@ func selectedOperations(selections []selection, language, store string) (operati
 		}
 	}
 	if onlyExclusive := store == "plain" || store == "redlock"; onlyExclusive {
-		operations = slices.DeleteFunc(operations, func(op operation) bool { return op == opSlots || op == opOneReadLock })
+		operations = slices.DeleteFunc(operations, func(op operation) bool { return op == opSlots || op == opOneReadLock || op == opOneShortRead })
 	}
 	if sendsEachClaim := store == "redis" || store == "plain" || store == "redlock"; sendsEachClaim { // a known limit
 		operations = slices.DeleteFunc(operations, func(op operation) bool { return op == opOneTryLock })

@@ -15,6 +15,7 @@ import redlatch
 WINDOW = 3600
 LOCK_WAIT = 30
 BRIEF_WAIT = 1
+SHORT_WAIT = 0.09
 FAILING_LOAD_TIME = 1
 CROWD_NAME = "crowd"
 SLOT_NAME = "a"
@@ -116,6 +117,14 @@ class Worker:
                 return self.client.lock(name, wait=BRIEF_WAIT)
             case "one_read_lock":
                 return self.client.lock(CROWD_NAME, shared=True, wait=LOCK_WAIT)
+            case "one_lock":
+                return self.client.lock(CROWD_NAME, wait=LOCK_WAIT)
+            case "one_short_wait":
+                return self.client.lock(CROWD_NAME, wait=SHORT_WAIT)
+            case "one_short_read":
+                return self.client.lock(CROWD_NAME, shared=True, wait=SHORT_WAIT)
+            case "one_retry":
+                return self.client.lock(CROWD_NAME, max_attempts=2)
             case "one_try_lock":
                 return self.client.lock(CROWD_NAME, wait=0)
             case "one_job":

@@ -3,6 +3,21 @@ package mutants
 // burstMutants remove the safeguards of a process that has more work than it can do at once.
 var burstMutants = []Mutant{
 	{
+		Name: "in a burst, the final call gives the lock to a closing client",
+		Mark: "final-call-wanted", Old: "&& isWanted", New: "&& (isWanted || true)",
+		Dir: ".", Run: "TestFinalCall",
+	},
+	{
+		Name: "in a burst, a delayed copy of a first call removes its waiter",
+		Mark: "final-join-only", Old: "and final then", New: "and not wait then",
+		Dir: "redisstore", Run: "TestTheScriptsAreTheModel",
+	},
+	{
+		Name: "in a burst, the withdrawals of an outage are sent together",
+		Mark: "withdrawal-outage", Old: "err != nil &&", New: "false &&",
+		Dir: ".", Run: "TestEndOfAnOutageCausesNoBurst",
+	},
+	{
 		Name: "in a burst, a pause check shares a read that is already in flight",
 		Mark: "check-after-acquire", Old: "s.checks.Do(ctx, struct{}{}, checkRequest{values: ctx, records: s})",
 		New: `func() (Check, error) {

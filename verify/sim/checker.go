@@ -157,6 +157,9 @@ func (ck *checker) joined(p *process, lock string, c lease.Claim, r redismodel.R
 	if ck.withdrawn[c.ID] && (r.State == "held" || r.State == "waiting") {
 		ck.w.fail("%s is %s on %s after its leave was acknowledged", c.ID, r.State, lock)
 	}
+	if c.Final && r.State == "busy" {
+		ck.left(lock, c.ID, "")
+	}
 	if r.State != "waiting" {
 		if r.State != "again" && r.State != "held" { // granted removes new holders
 			delete(d.waiting, c.ID)

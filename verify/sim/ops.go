@@ -65,7 +65,7 @@ func (p *process) join(k *lines.Claim, c lease.Claim, sub *conn, timeout time.Du
 	s, asked := p.w.server, p.clock()
 	j := redismodel.Joining{
 		ID: c.ID, Head: lease.TokenHead(c.ID), Tail: tail, TTL: c.TTL.Milliseconds(), Wait: !c.NoWait, Channel: p.channel,
-		Slots: c.Capacity(), Age: c.Age.Microseconds(),
+		Slots: c.Capacity(), Age: c.Age.Microseconds(), Final: c.Final,
 	}
 	if c.Mode != lease.Exclusive {
 		j.Need = c.Weight()

@@ -23,6 +23,7 @@ type plan struct {
 	crowds        bool // read-write locks and semaphores on Redis
 	strict        bool // see strict.go
 	ages          bool // some claims are backdated
+	finals        bool // some waits are short, and end with a final call
 
 	lossy     bool // the server may lose data, fail over, or step its clock forward
 	faults    int

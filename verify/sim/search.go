@@ -84,8 +84,8 @@ func list(all []int) string { return strings.Trim(strings.ReplaceAll(fmt.Sprint(
 
 // Sum holds the totals of many runs.
 type Sum struct {
-	Runs, Steps, Holds, Lost, Gone, Together, Overlaps, Revived int
-	Virtual                                                     time.Duration
+	Runs, Steps, Holds, Lost, Gone, Kept, Together, Overlaps, Revived int
+	Virtual                                                           time.Duration
 }
 
 // Add adds r to the totals.
@@ -95,6 +95,7 @@ func (s *Sum) Add(r Result) {
 	s.Holds += r.Holds
 	s.Lost += r.Lost
 	s.Gone += r.Gone
+	s.Kept += r.Kept
 	s.Together += r.Together
 	s.Overlaps += r.Overlaps
 	s.Revived += r.Revived

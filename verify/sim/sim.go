@@ -34,6 +34,7 @@ type Result struct {
 	Holds    int
 	Lost     int // holds that were lost
 	Gone     int // failed acquisitions
+	Kept     int // grants that a final call kept
 	Faults   []string
 	Failure  string // empty if all invariants held
 	Kind     string // identifies the violated invariant across runs
@@ -93,6 +94,7 @@ func newWorld(g Config) *world {
 	if g.Crowds {
 		w.plan.shares, w.plan.crowds = false, true
 	}
+	w.plan.finals = g.Seed%2 == 1 && !w.plan.shares
 	w.faults = newFaults(w.rand, w.plan)
 	w.checker.init(w)
 	w.server = newServer(w)

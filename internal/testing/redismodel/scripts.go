@@ -342,7 +342,7 @@ type Joining struct {
 	Room           int
 	Channel        string
 	Marker         string
-	Hint           bool
+	Hint, Final    bool
 	Slots, Need    int
 	Age            int64 // in microseconds
 }
@@ -416,6 +416,9 @@ func (s *Server) Join(lock string, j Joining) Reply {
 	var ticket, prev uint64
 	joined := digits(c.ms())
 	i := c.Rank(j.ID)
+	if i >= 0 && j.Final {
+		return c.endWait(j.ID)
+	}
 	if i >= 0 {
 		ticket, j.Room = c.Waiting()[i].Ticket, 0
 		if e, ok := c.Entry(j.ID); ok {
@@ -458,6 +461,15 @@ func (s *Server) Join(lock string, j Joining) Reply {
 		rank = waiting // even if a lost counter gave the claim an earlier position
 	}
 	return c.reply("waiting", Reply{Ticket: ticket, Room: j.Room, Prev: prev, Ahead: rank + c.holders(), Here: here})
+}
+
+// endWait removes a queued claim for its final join.
+func (c *call) endWait(id string) Reply {
+	c.remove(id)
+	if c.group != nil {
+		c.promote("")
+	}
+	return c.reply("busy", Reply{Ahead: len(c.Waiting()) + c.holders()})
 }
 
 // capacity returns the capacity that current holders or waiters use, or slots if there are none.
