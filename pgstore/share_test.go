@@ -336,6 +336,24 @@ func TestReleasesShareAResponseOfThePrivateConnection(t *testing.T) {
 	})
 }
 
+// A ping outside the queue needs a second connection, which is for renewals and may be unavailable.
+func TestPingOfAReleaseWaitsForTheSpareConnection(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newSchema(t), Options{})
+	acquire(t, s, "n")
+	spare := s.conns.Load().sparePool
+	urgent := context.WithValue(t.Context(), urgentKey{}, urgentDB{spare: spare})
+	err := spare.withConn(urgent, func(*pgx.Conn) error {
+		ctx, cancel := context.WithTimeout(urgent, poolPatience)
+		defer cancel()
+		spare.responds(ctx)
+		return nil
+	})
+	if err != nil || spare.size() != 1 {
+		t.Errorf("two releases used %d private connections, error %v; want 1", spare.size(), err)
+	}
+}
+
 func TestImpatientReleaseInterruptsNoPing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		exhausted := func() (used, limit int) { return 1, 1 }
