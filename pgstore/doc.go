@@ -35,6 +35,9 @@
 // If a pooler does not support prepared statements, the Store stops using them. The application must
 // disable them in its own driver if it uses [Guard], or a driver other than pgx.
 //
+// On the application's pool, the server can keep a plan that scans the table while it is nearly empty.
+// A burst of names then slows locks until the table's next ANALYZE, so leave autovacuum on.
+//
 // # Work in the same database
 //
 // If a transaction begins with [Guard], the next holder cannot acquire the lock until it ends.
