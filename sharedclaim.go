@@ -47,7 +47,7 @@ func (q *localQueue) newClaim() *sharedClaim {
 	ctx, cancel := context.WithCancelCause(r.l.ctx)
 	r.caller, r.o.MaxWait, r.o.MaxHold = ctx, 0, 0 // each waiter has its own
 	a := &attempt{request: r, claim: r.newClaim(), ask: lease.Ask{Terms: r.terms()}, queue: q, shared: true}
-	if q.key.exclusive() {
+	if q.key.exclusive() && r.l.features.FIFO {
 		a.claim.Room = lease.RoomLimit
 	}
 	return &sharedClaim{attempt: a, cancel: cancel, done: make(chan struct{})}

@@ -22,7 +22,7 @@ const (
 
 func TestOverloadedLockKeepsServing(t *testing.T) {
 	eachCell(t, []selection{
-		{"go", []string{"redis", "postgres", "mysql", "etcd", "zookeeper", "files"}, []operation{opOneShortWait}},
+		{"go", storeNames, []operation{opOneShortWait}},
 		{"python", []string{"redis", "postgres"}, []operation{opOneShortWait}},
 		{"python", []string{"redis"}, []operation{opOneRetry}},
 	}, func(t *testing.T, c cell) {
@@ -33,7 +33,7 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 		observer := newGoClient(t, openStore(t, c.directURL), c.namespace()).locks
 		mustAcquirePromptly(t, observer)
 
-		sharesClaims := c.op == opOneShortWait && observer.Features().FIFO
+		sharesClaims := c.op == opOneShortWait
 		if keepsRate := sharesClaims || c.store == "redis"; keepsRate && served < capacity/2 {
 			t.Error("the lock has lost over half of its rate")
 		}
