@@ -95,6 +95,7 @@ func TestQueriesOnAServerWithoutAuthDoNotQuoteThePassword(t *testing.T) {
 	_, errs["Inspect"] = s.Inspect(t.Context(), "n")
 	_, errs["KeyHolder"] = s.KeyHolder(t.Context(), "n")
 	_, errs["Node"] = s.Node(t.Context())
+	_, errs["Guard"] = s.NewGuard("return 1").Run(t.Context(), testHold{name: "n"}, nil)
 	for _, err := range s.Names(t.Context(), "") {
 		errs["Names"] = err
 	}
@@ -103,6 +104,18 @@ func TestQueriesOnAServerWithoutAuthDoNotQuoteThePassword(t *testing.T) {
 		if !isFault || f.Kind != driver.Refused || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v, want a refusal without the password", method, err)
 		}
+	}
+}
+
+func TestSentinelWithoutAuthDoesNotQuoteThePassword(t *testing.T) {
+	t.Parallel()
+	// The login fails first, so an ordinary server can stand for the Sentinel.
+	server := serve(t, "--rename-command", "AUTH", "", "--rename-command", "HELLO", "")
+	sentinel := redis.NewSentinelClient(&redis.Options{Addr: server.Addr(), Password: "secret"})
+	defer sentinel.Close()
+	s := newStore(t, server.Addr(), Options{Replicas: AllReplicas, KnownReplicas: SentinelReplicas("locks", sentinel)})
+	if _, err := s.Join(t.Context(), "n", claim(long)); err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("Join: %v, want an error without the password", err)
 	}
 }
 

@@ -7,6 +7,7 @@ package checkup
 
 import (
 	"fmt"
+	"regexp"
 
 	"github.com/redlatch/redlatch/lease"
 )
@@ -33,8 +34,12 @@ type Finding struct {
 	Err error
 }
 
+// quotedLogin matches the error of a Redis server that has no AUTH command, and all text after it.
+// The error quotes the password, which may be truncated and may contain any character.
+var quotedLogin = regexp.MustCompile(`(?is)(unknown command \W?auth\b\W?).*`)
+
 func finding(r Result, fix, format string, args ...any) Finding {
-	return Finding{Result: r, Fix: fix, Reason: lease.Printable(fmt.Sprintf(format, args...))}
+	return Finding{Result: r, Fix: fix, Reason: lease.Printable(quotedLogin.ReplaceAllString(fmt.Sprintf(format, args...), "$1"))}
 }
 
 func ok(format string, args ...any) Finding { return finding(OK, "", format, args...) }
