@@ -37,6 +37,9 @@
 // TTL before its last stamp until it found the loss. [NeedlessLosses] lists such holds. A stall of the
 // machine is not recorded and looks the same, so they are not violations.
 //
+// On ZooKeeper, that period starts 1.5 ticks earlier, because the store shortens new leases for
+// that long after a fault.
+//
 // # False losses
 //
 // A loss is false if the lease that the holder had last confirmed was still running, unless data

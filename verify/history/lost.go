@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// NeedlessLosses describes the holds that were lost while a healthy path to the service existed. ttl
-// is the length of their leases. An error means that the history is malformed.
-func NeedlessLosses(records []Record, ttl time.Duration) ([]string, error) {
+// NeedlessLosses describes the holds that were lost while a healthy path to the service existed.
+// lookBack is how long after its end a fault can still cause a loss, which is at least the TTL. An
+// error means that the history is malformed.
+func NeedlessLosses(records []Record, lookBack time.Duration) ([]string, error) {
 	h, err := newIndex(records)
 	if err != nil {
 		return nil, err
@@ -24,7 +25,7 @@ func NeedlessLosses(records []Record, ttl time.Duration) ([]string, error) {
 			if c.lost == 0 {
 				continue
 			}
-			from := c.last - Instant(ttl) // the last lease began no earlier, but possibly before the call
+			from := c.last - Instant(lookBack) // possibly before the call, because a lease can be older
 			if h.undisturbed(c, from, c.lost) && !intersects(outages, from, c.lost) {
 				losses = append(losses, fmt.Sprintf("%q: %s/%d, last trusted at %d (%s)", text, c.process, c.call, c.last, c.how))
 			}

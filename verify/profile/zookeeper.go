@@ -27,7 +27,7 @@ type ZooKeeper struct {
 
 const (
 	zooKeeperHome = "/team"
-	zooKeeperTick = 2 * time.Second // the default
+	ZooKeeperTick = 2 * time.Second // the servers' default tickTime
 )
 
 // Start implements [Profile].
@@ -93,7 +93,7 @@ func (p *ZooKeeper) follower() int { return (p.ensemble.Leader() + 1) % len(p.en
 func connectZooKeeper(e Endpoint, config *tls.Config, maxTTL time.Duration) *Client {
 	options := zkstore.Options{
 		Root: e.Path, User: user, Password: password, TLS: config,
-		Session: max(maxTTL, time.Second) + 2*zooKeeperTick,
+		Session: max(maxTTL, time.Second) + 2*ZooKeeperTick,
 	}
 	return &Client{
 		NewStore: func() (driver.Store, error) { return zkstore.New(e.Hosts, options) },

@@ -136,6 +136,36 @@ func TestLossWhileTheTableIsLockedIsNotNeedless(t *testing.T) {
 	}
 }
 
+func TestLossSoonAfterAnOutageOfZooKeeperIsNotNeedless(t *testing.T) {
+	const healed = history.Instant(10 * time.Second)
+	for _, tt := range []struct {
+		topology  string
+		lostAfter time.Duration
+		want      int
+	}{
+		{"redis", 1600 * time.Millisecond, 1},
+		{"zookeeper", 1600 * time.Millisecond, 0},
+		{"zookeeper", 2600 * time.Millisecond, 1},
+		{"hardened-zookeeper", 3900 * time.Millisecond, 0},
+		{"hardened-zookeeper", 4100 * time.Millisecond, 1},
+	} {
+		lost := healed + history.Instant(tt.lostAfter)
+		records := []history.Record{
+			{Kind: history.Started, Process: "a", At: 1},
+			{Kind: history.Broke, At: healed / 2},
+			{Kind: history.Healed, At: healed},
+			{Kind: history.Want, Process: "a", Name: "x", Call: 1, At: lost - 2},
+			{Kind: history.Hold, Process: "a", Name: "x", Call: 1, Fence: 1, At: lost - 1},
+			{Kind: history.Lost, Process: "a", Name: "x", Call: 1, At: lost},
+			{Kind: history.Over, At: 2 * healed},
+		}
+		losses, err := history.NeedlessLosses(records, lossLookBack(tt.topology, time.Second))
+		if err != nil || len(losses) != tt.want {
+			t.Errorf("%s, %v after the outage: NeedlessLosses = %q, %v; want %d", tt.topology, tt.lostAfter, losses, err, tt.want)
+		}
+	}
+}
+
 // A resumed leader is dangerous only if leases expired during its pause. In ZooKeeper it may still
 // be the leader.
 func TestLeadersAreFrozenForLongerThanALease(t *testing.T) {
