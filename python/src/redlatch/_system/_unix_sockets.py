@@ -11,6 +11,7 @@ import select
 import sys
 import weakref
 from contextlib import suppress
+from functools import partial
 
 assert sys.platform != "win32"
 
@@ -21,6 +22,8 @@ def identify(descriptor: int) -> object:
     """Return a value that changes if the descriptor is closed or reused."""
     try:
         status = os.fstat(descriptor)
+    except TimeoutError:  # from a signal handler
+        raise
     except OSError:
         return None
     return status.st_dev, status.st_ino
@@ -29,18 +32,16 @@ def identify(descriptor: int) -> object:
 class Socket(_socket.socket):
     """A socket that is closed without a ResourceWarning when it is no longer referenced."""
 
-    _identity: object = None
+    _identity: object = None  # None until pair has completed the socket
     _polling = _taken = False
     _is_finalizing = staticmethod(sys.is_finalizing)  # globals may be gone during shutdown
-
-    def __init__(self, descriptor: int) -> None:
-        super().__init__(fileno=descriptor)
-        self._identity = self._identify()
 
     def _identify(self) -> object:
         if sys.platform == "linux":
             try:  # unlike fstat, this keeps the GIL
                 return self.getsockopt(_socket.SOL_SOCKET, _SO_COOKIE, 8)
+            except TimeoutError:  # from a signal handler
+                raise
             except OSError:
                 pass
         return identify(self.fileno())
@@ -60,7 +61,8 @@ class Socket(_socket.socket):
         return not self.intact() and self._taken
 
     def close(self) -> None:
-        if self.fileno() >= 0 and self.intact():
+        is_incomplete = self._identity is None
+        if self.fileno() >= 0 and (is_incomplete or self.intact()):
             super().close()
 
     def disconnect(self) -> None:
@@ -106,7 +108,10 @@ def pair() -> tuple[Socket, Socket]:
     """Return connected sockets: one for this process and one for the agent."""
     if not hasattr(select, "poll"):
         raise OSError(errno.ENOSYS, "select.poll is missing, as it is under eventlet")
-    ours, theirs = (Socket(end.detach()) for end in _socket.socketpair())
+    # Only native code runs while a descriptor has no owner, so a signal handler cannot leak it.
+    wrap = partial(Socket, _socket.AF_UNIX, _socket.SOCK_STREAM, 0)
+    ours, theirs = map(wrap, map(Socket.detach, _socket.socketpair()))
+    ours._identity, theirs._identity = ours._identify(), theirs._identify()
     _open.update((ours, theirs))
     ours.setblocking(False)
     theirs.setblocking(True)  # overrides socket.setdefaulttimeout
