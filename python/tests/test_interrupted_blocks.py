@@ -34,13 +34,14 @@ def test_wrappers_on_each_python(version, monkeypatch, private_redis_url, tmp_pa
     run(python, "-m", "venv", "environment")
     python = tmp_path / "environment/bin/python"
     run(python, "-m", "pip", "install", "-q", "--no-compile", "--no-deps", "-r", "requirements.txt")
+    monkeypatch.setenv("CFLAGS", "-O0")
     run(python.with_name("cythonize"), "--inplace", "--quiet", "compiled.pyx")
     monkeypatch.setenv("PYTHONPATH", str(Path(redlatch.__file__).parents[1]))
     if version.endswith("t"):
         monkeypatch.setenv("PYTHON_GIL", "0")  # otherwise an extension module can enable it
     program = "wrappers.py", private_redis_url, "greenlets", "cython"
     run(python, *program)
-    run(python, "-m", "coverage", "run", "--branch", *program)
+    run(python, "-m", "coverage", "run", "--branch", *program, "coverage")
 
 
 @pytest.fixture

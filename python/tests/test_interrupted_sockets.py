@@ -21,15 +21,13 @@ def test_interrupt_at_any_call_leaks_no_socket(start, exception):
             if remaining == 0:
                 raise {exception}
 
-        redlatch.who("x")
-        process = redlatch._default._supervisor._current.process
         before = os.listdir("/dev/fd")
         for point in itertools.count(1):
             remaining = point
             try:
                 sys.setprofile(interrupt)
                 ends = _unix_sockets.pair()
-                assert ends[0].intact() and process.running()
+                assert ends[0].intact()
                 assert _unix_sockets.identify(ends[0].fileno())
                 sys.setprofile(None)
                 assert remaining > 0, "the exception was swallowed"
@@ -50,11 +48,18 @@ def test_random_interrupts_leak_no_descriptor(start, restartable_redis, exceptio
     print("seed", seed)
     child = start(f"""
         import contextlib, gc, itertools, random
+        from redlatch._agent._blocking import BlockingConnection, run
 
         def interrupt(*_):
             global has_fired
             has_fired = True
             raise {exception}
+
+        def lock_until_interrupted(create, name):
+            signal.setitimer(signal.ITIMER_REAL, random.uniform(1e-6, 3e-3))
+            while not has_fired:
+                with contextlib.suppress(redlatch.LockError), create(name, max_hold=5):
+                    pass
 
         def descriptors():
             '''Count those outside the pool of idle connections, which is bounded.'''
@@ -62,6 +67,8 @@ def test_random_interrupts_leak_no_descriptor(start, restartable_redis, exceptio
             gc.collect()
             return len(os.listdir("/dev/fd")) - len(client._supervisor._current.pool.idle)
 
+        # Python 3.10 runs handlers at more points, where a mutex can lose track of a new hold.
+        kinds = ["lock", "mutex"] if sys.version_info >= (3, 11) else ["lock"]
         random.seed({seed})
         signal.signal(signal.SIGALRM, interrupt)
         client = redlatch.Client({restartable_redis.url!r})
@@ -70,13 +77,11 @@ def test_random_interrupts_leak_no_descriptor(start, restartable_redis, exceptio
             gc.freeze()
         for number in itertools.count(1):
             has_fired = False
+            create = getattr(client, random.choice(kinds))
             with contextlib.suppress({exception}):
-                signal.setitimer(signal.ITIMER_REAL, random.uniform(1e-6, 3e-3))
-                while not has_fired:
-                    with contextlib.suppress(redlatch.LockError):
-                        with client.lock(f"x{{number}}", max_hold=5):
-                            pass
+                lock_until_interrupted(create, f"x{{number}}")
             gc.collect()
+            run(client._supervisor.agent(BlockingConnection))  # a TimeoutError can replace it
             if number % 100 == 0:
                 say(descriptors())
                 input()

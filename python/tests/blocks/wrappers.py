@@ -1,6 +1,8 @@
 """Checks that each kind of block holds its lock exactly until it ends, however it is entered.
 
-Usage: wrappers.py REDIS_URL [greenlets] [cython]. Without arguments, it needs no library.
+Usage: wrappers.py REDIS_URL [greenlets] [cython] [coverage]
+
+Without arguments, it needs no library.
 """
 
 import _thread
@@ -214,17 +216,17 @@ WRAPPERS = [
 
 def check_wrapper(create, wrapper):
     name = uuid.uuid4().hex
-    lock, refusals = create(name), []
+    lock, holders = create(name), []
 
     def work():
         gc.collect()
-        try:  # the wait gives a release in flight time to arrive
-            redlatch.acquire(name, wait=0.01)
-        except redlatch.LockHeld:
-            refusals.append(name)
+        # The wait lets a release in flight arrive. A slow store may not respond within it.
+        with contextlib.suppress(redlatch.LockHeld, redlatch.Unavailable):
+            redlatch.acquire(name, wait=0.01).release()
+        holders.extend(redlatch.who(name).holders)
 
     wrapper(lock, work)
-    assert refusals, f"{wrapper} released {lock} early"
+    assert holders, f"{wrapper} released {lock} early"
     assert not redlatch.who(name).holders, f"{wrapper} kept {lock}"
 
 
@@ -266,6 +268,8 @@ def main(url=None, *extras):
     for create in kinds:
         for wrapper in wrappers:
             check_wrapper(create, wrapper)
+        if "coverage" in extras:
+            continue  # its tracer can receive the exception, and Python then never calls __exit__
         for _ in range(20):  # enough for the interpreter to specialize the code
             check_interruption(create)
 
