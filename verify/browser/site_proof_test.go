@@ -103,6 +103,9 @@ func TestSite(t *testing.T) {
 	s := site{url: server.URL + sitePrefix, files: files}
 
 	t.Run("search", s.testSearch)
+	t.Run("ranking", s.testRanking)
+	t.Run("first page", s.testFirstPage)
+	t.Run("color scheme", s.testColorScheme)
 	t.Run("every page", s.testEveryPage)
 	t.Run("Markdown", s.testMarkdown)
 	t.Run("reference", s.testReference)
@@ -165,10 +168,7 @@ func (s site) testSearch(t *testing.T) {
 		for _, search := range searches {
 			t.Run(fmt.Sprint(search.query, " at ", width), func(t *testing.T) {
 				b := s.open(t, "", width)
-				b.do(chromedp.Click(button))
-				b.wait(`%s.activeElement.matches("input")`, searchDialog)
-				b.eval(fmt.Sprintf(`document.execCommand("insertText", false, %q)`, search.query))
-				b.wait("%s.length > 0", searchResults)
+				b.search(button, search.query)
 				b.saveViewport("search " + search.query)
 				t.Log(b.eval(searchResults + `.slice(0, 8).map(a => a.pathname + a.hash).join("\n")`))
 
@@ -177,6 +177,26 @@ func (s site) testSearch(t *testing.T) {
 				b.want("location.pathname", sitePrefix+search.page)
 			})
 		}
+	}
+}
+
+func (s site) testFirstPage(t *testing.T) {
+	version, err := os.ReadFile(filepath.Join(repository, "cmd/redlatch/internal/buildinfo/version.txt"))
+	check(t, err)
+	b := s.open(t, "", desktop)
+	b.waitText("version " + strings.TrimSpace(string(version)))
+	b.follow(`.md-nav--primary a[href$="changelog/"]`)
+	b.want(`document.querySelector("article p a").pathname`, sitePrefix+"upgrading/")
+}
+
+// The theme stores the scheme of a visit, which must not override the system's on the next one.
+func (s site) testColorScheme(t *testing.T) {
+	b := s.open(t, "", desktop)
+	for system, theme := range map[string]string{"light": "default", "dark": "slate"} {
+		b.preferScheme(system)
+		b.open(s.url + "concepts/")
+		b.wait("document.body.dataset.mdColorScheme === %q", theme)
+		b.saveViewport("diagrams " + system)
 	}
 }
 
@@ -213,7 +233,7 @@ func (s site) testMarkdown(t *testing.T) {
 func (s site) testReference(t *testing.T) {
 	b := s.open(t, "reference/python/", desktop)
 	for _, name := range []string{"Client.lock", "Held.release", "LockHeld.holder", "FENCE_SCHEMA", "redis_py.adopt", "testing.override"} {
-		b.want(fmt.Sprintf(`document.getElementById("redlatch.%s").parentElement.querySelector(".doc-contents p") !== null`, name), "true")
+		b.want(fmt.Sprintf(`document.getElementById("redlatch.%s").nextElementSibling.matches("p, .highlight")`, name), "true")
 	}
 	b.want(`[...document.querySelectorAll("[id*='._']")].map(private => private.id)`, "")
 

@@ -167,12 +167,18 @@ func (b *tab) inspectAt(name string, width int64) {
 	}
 	check(b.t, os.MkdirAll(*screenshots, 0o755))
 	for _, scheme := range []string{"dark", "light"} {
-		_, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
-			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
-		})
-		check(b.t, err)
+		b.preferScheme(scheme)
 		png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
 		check(b.t, err)
 		check(b.t, os.WriteFile(filepath.Join(*screenshots, name+"-"+scheme+".png"), png, 0o644))
 	}
+}
+
+// preferScheme emulates a system whose color scheme is "light" or "dark".
+func (b *tab) preferScheme(scheme string) {
+	b.t.Helper()
+	_, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
+	})
+	check(b.t, err)
 }

@@ -1,0 +1,82 @@
+//go:build proof
+
+package browser
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+)
+
+// commonSearches has readers' queries, each with the section of the site that answers it.
+var commonSearches = []struct{ query, answer string }{
+	{"install", "install/"},
+	{"celery", "python/recipes/#celery"},
+	{"django", "python/recipes/#django"},
+	{"postgres", "stores/postgresql/"},
+	{"kubernetes", "python/containers/"},
+	{"changelog", "changelog/"},
+	{"environment variables", "reference/environment/"},
+	{"rate limit", "python/messages/#a-rate-limit"},
+	{"stuck lock", "operations/troubleshooting/#a-lock-is-stuck-or-stale"},
+	{"lock timeout", "python/#lock-timeouts-and-non-blocking-calls"},
+	{"non-blocking", "python/#lock-timeouts-and-non-blocking-calls"},
+	{"extend lock", "python/#extend-a-lock-or-let-it-auto-release"},
+	{"semaphore", "python/features/#semaphore-limit-concurrency"},
+	{"once", "python/#once-and-deduplication"},
+	{"cached", "reference/python/#redlatch.Client.cached"},
+	{"redlatch.lock", "reference/python/#redlatch.Client.lock"},
+	{"LockHeld", "reference/python/#redlatch.LockHeld"},
+
+	// The words of redis-py's users.
+	{"blocking_timeout", "reference/python/#redlatch.redis_py.Lock.acquire"},
+	{"LockNotOwnedError", "migrating/#from-redis-py"},
+	{"reacquire", "migrating/#from-redis-py"},
+	{"owned", "migrating/#from-redis-py"},
+	{"auto release", "python/#extend-a-lock-or-let-it-auto-release"},
+	{"async lock", "python/#asyncio"},
+
+	// The words of filelock's users.
+	{"filelock", "python/equivalents/#filelock"},
+	{"blocking=False", "python/equivalents/#filelock"},
+	{"is_locked", "python/equivalents/#filelock"},
+	{"poll interval", "python/equivalents/#filelock"},
+	{"recursive lock", "python/features/#reentrant-recursive-lock"},
+	{"stale lock", "operations/troubleshooting/#a-lock-is-stuck-or-stale"},
+	{"force release", "command/#inspect-break-and-reserve-locks"},
+	{"thread safe", "python/#threads-and-child-processes"},
+
+	// The words of Redisson's users.
+	{"tryLock", "python/equivalents/#redisson"},
+	{"leaseTime", "python/equivalents/#redisson"},
+	{"watchdog", "python/equivalents/#redisson"},
+	{"multilock", "python/equivalents/#redisson"},
+	{"fair lock", "concepts/#fair-locks"},
+	{"read write lock", "python/features/#read-write-lock"},
+}
+
+func (s site) testRanking(t *testing.T) {
+	const worstRank = 3
+	for _, search := range commonSearches {
+		t.Run(search.query, func(t *testing.T) {
+			b := s.open(t, "", desktop)
+			b.search(".md-search__button", search.query)
+			results := b.eval(fmt.Sprintf(`%s.slice(0, %d).map(a => a.pathname + a.hash).join(" ")`, searchResults, worstRank))
+			if !slices.Contains(strings.Fields(results), sitePrefix+search.answer) {
+				t.Errorf("the first results are %s, want %s among them", results, search.answer)
+			}
+		})
+	}
+}
+
+// search opens the site's search dialog with button, and waits for the results of query.
+func (b *tab) search(button, query string) {
+	b.t.Helper()
+	b.do(chromedp.Click(button))
+	b.wait(`%s.activeElement.matches("input")`, searchDialog)
+	b.eval(fmt.Sprintf(`document.execCommand("insertText", false, %q)`, query))
+	b.wait("%s.length > 0", searchResults)
+}
