@@ -1,8 +1,8 @@
 package redlatch_test
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,13 +72,12 @@ func TestFinalCall(t *testing.T) {
 		released, ignored   bool
 		fault               func(finalWait)
 		acquires, withdraws bool
-		want                error // if the error is not ErrHeld
 	}{
 		"keeps a grant":            {released: true, fault: nothing, acquires: true},
 		"leaves the queue":         {fault: nothing},
 		"is ignored":               {ignored: true, fault: nothing, withdraws: true},
 		"may have been duplicated": {fault: inject(func(m *faultyStore) { m.again = true }), withdraws: true},
-		"loses its response":       {released: true, fault: inject(func(m *faultyStore) { m.mute = true }), withdraws: true, want: redlatch.ErrUnavailable},
+		"loses its response":       {released: true, fault: inject(func(m *faultyStore) { m.mute = true }), withdraws: true},
 		"hangs":                    {released: true, fault: inject(func(m *faultyStore) { m.hung = true }), withdraws: true},
 		"follows no cancellation":  {released: true, fault: func(w finalWait) { w.cancel() }, withdraws: true},
 		"is canceled":              {released: true, fault: inFlight(func(w finalWait) { w.cancel() }), withdraws: true},
@@ -111,7 +110,7 @@ func TestFinalCall(t *testing.T) {
 				if tt.acquires {
 					mustUnlock(t, r.held)
 				} else {
-					mustBe(t, r.err, cmp.Or(tt.want, redlatch.ErrHeld))
+					mustBe(t, r.err, redlatch.ErrHeld)
 				}
 				if !tt.released {
 					mustUnlock(t, held)
@@ -185,5 +184,21 @@ func TestFailedFinalCallStartsNoFallback(t *testing.T) {
 		_, err := locker(t, m, redlatch.Config{}).Lock(nofallback.WhileHeld(t.Context()), "x", redlatch.Options{MaxWait: time.Second})
 		mustBe(t, err, redlatch.ErrHeld)
 		mustNotBe(t, err, redlatch.ErrUnavailable)
+	})
+}
+
+func TestFinalCallNamesTheCurrentHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memstore.New()
+		others := locker(t, store, redlatch.Config{})
+		held := mustLock(t, others, "x", redlatch.Options{})
+		startLock(t.Context(), others, redlatch.Options{Note: "second"})
+		synctest.Wait()
+		time.AfterFunc(time.Millisecond, func() { mustUnlock(t, held) })
+		l := locker(t, finalStore{Store: noWakeups{store}}, redlatch.Config{})
+		_, err := l.Lock(t.Context(), "x", redlatch.Options{MaxWait: time.Second})
+		if busy, ok := errors.AsType[*redlatch.HeldError](err); !ok || busy.Holder.Owner.Note != "second" {
+			t.Errorf("got %v", err)
+		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -338,4 +339,15 @@ func TestWithdrawalsOfDifferentNamesCauseNoBurst(t *testing.T) {
 		callers.Wait()
 		mustLeaveAFewAtATime(t, m, 100-8)
 	})
+}
+
+// Redis needs a connection for each withdrawal, so a group would delay the calls for other names.
+func TestWithdrawalsAreNotGroupedWhereClaimsLeaveByThemselves(t *testing.T) {
+	for _, store := range []driver.Store{finalStore{Store: memstore.New()}, unqueued{memstore.New()}} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &faultyStore{Store: store, late: 200 * time.Millisecond}
+			lockTogether(t, locker(t, m, redlatch.Config{}), 100, redlatch.Options{Shared: true, MaxWait: time.Millisecond})
+			mustLeaveAFewAtATime(t, m, 100-8)
+		})
+	}
 }

@@ -119,6 +119,18 @@ func (q *localQueue) update(a *attempt) {
 	}
 }
 
+// cannotAnswer reports whether a brief wait would end with an outdated response, or with none. It
+// then sends its own claim. Brief waits have a separate queue, which thus empties and starts afresh.
+func (q *localQueue) cannotAnswer() bool {
+	if q.contention == nil || len(q.claims) == 0 || q.heldLocally() {
+		return false
+	}
+	c := q.claims[0]
+	missedPoll := elapsed.Now().Sub(max(q.seenBusy, c.attempt.start)) > 2*crowdPollInterval
+	isLeaving := c.ending && q.waiters.Len() == 0
+	return c.failure != nil || missedPoll || isLeaving
+}
+
 // pendingResponse returns a channel that the next update of a shared claim closes, or nil if the
 // store has already queued one.
 func (q *localQueue) pendingResponse() <-chan struct{} {
@@ -138,15 +150,15 @@ func (q *localQueue) pendingResponse() <-chan struct{} {
 const crowdPollInterval = 500 * time.Millisecond
 
 // poll makes the shared claims query the store before w gives up, unless the result is already
-// known. The newest waiter polls for all that arrived with it. Any other polls only if the queue
-// has stalled.
+// known. If others have just given up and more follow, it polls only for a queue that has stalled.
 func (w *waiter) poll() {
 	q := w.queue
 	q.queues.mu.Lock()
 	defer q.queues.mu.Unlock()
-	isNewest, stalled := w.element == q.waiters.Back(), elapsed.Now().Sub(q.seenBusy) > crowdPollInterval
+	inCrowd := elapsed.Now().Sub(q.gaveUp) < crowdPollInterval && w.element != q.waiters.Back()
+	stalled := elapsed.Now().Sub(q.seenBusy) > crowdPollInterval
 	for _, c := range q.claims {
-		if (isNewest || stalled) && !q.heldLocally() && elapsed.Now().Sub(c.last.Asked) > minCallTimeout/2 {
+		if (!inCrowd || stalled) && !q.heldLocally() && elapsed.Now().Sub(c.last.Asked) > minCallTimeout/2 {
 			c.attempt.pollNow()
 		}
 	}

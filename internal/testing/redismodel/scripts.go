@@ -465,11 +465,12 @@ func (s *Server) Join(lock string, j Joining) Reply {
 
 // endWait removes a queued claim for its final join.
 func (c *call) endWait(id string) Reply {
+	busy := c.reply("busy", Reply{Ahead: c.Rank(id) + c.holders()})
 	c.remove(id)
 	if c.group != nil {
 		c.promote("")
 	}
-	return c.reply("busy", Reply{Ahead: len(c.Waiting()) + c.holders()})
+	return busy
 }
 
 // capacity returns the capacity that current holders or waiters use, or slots if there are none.
