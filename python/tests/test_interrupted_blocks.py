@@ -1,5 +1,6 @@
 """A block that a signal interrupts releases its lock, and no block releases its lock early."""
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -7,12 +8,13 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 import redlatch
 from recipes import running
-from support import LONG, assert_released
+from support import LONG, assert_released, until
 
 PROGRAMS = Path(__file__).parent / "blocks"
 ROOT = Path(__file__).parents[2]
@@ -105,3 +107,70 @@ def test_celery_time_limit_frees_the_lock(monkeypatch, private_redis_url):
             print(f"{kind} was free after {time.monotonic() - interrupted:.3f} s")
             processes.add(app.send_task("limited_tasks.succeed", [kind]).get())
     assert len(processes) == 1
+
+
+def test_subclass_decides_when_a_mutex_is_released():
+    class Deferring(redlatch.Mutex):
+        def release(self):
+            self.on_commit = super().release
+
+    mutex = Deferring("x", redlatch.acquire, redlatch.who)
+    with mutex:
+        pass
+    mutex.held.check()
+    mutex.on_commit()
+    assert not mutex.locked()
+
+
+def test_block_calls_a_patched_acquire():
+    mutex = redlatch.mutex("x")
+    for target in mutex, redlatch.Mutex:
+        patch = mock.patch.object(target, "acquire", side_effect=TimeoutError)
+        with patch, pytest.raises(TimeoutError), mutex:
+            pass
+
+
+def test_exit_can_be_patched_with_its_signature():
+    patch = mock.patch.object(redlatch.Mutex, "__exit__", autospec=True)
+    with patch as patched, redlatch.mutex("x"):
+        pass
+    patched.assert_called_once()
+
+
+def test_block_waits_for_an_exit_stack_that_another_thread_closes():
+    mutex = redlatch.mutex("x")
+    stack = contextlib.ExitStack()
+    stack.enter_context(mutex)
+    first = mutex.held.fence
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(until, lambda: redlatch.who("x").waiters)
+        pool.submit(stack.close)
+        with mutex:
+            assert mutex.held.fence > first
+
+
+@pytest.mark.unix
+def test_interrupted_inner_block_spares_a_reentrant_redis_py_subclass(start, name, redis_url):
+    child = start(f"""
+        import _thread, redis, redlatch.redis_py
+        class Reentrant(redlatch.redis_py.Lock):
+            depth = 0
+            def acquire(self):
+                self.depth += 1
+                return self.depth > 1 or super().acquire()
+            def release(self):
+                self.depth -= 1
+                if not self.depth:
+                    super().release()
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        client = redis.Redis.from_url({redis_url!r})
+        lock = client.lock({name!r}, timeout=LONG, lock_class=Reentrant)
+        signals = map(_thread.interrupt_main, [signal.SIGINT])
+        with lock:
+            try:
+                with lock:
+                    [_] = signals
+            except KeyboardInterrupt:
+                say(client.lock({name!r}, sleep=0.01).acquire(blocking_timeout=0.1))
+    """)
+    assert child.finish() == ["False"]
