@@ -7,7 +7,7 @@
 // connections, or fewer with a parameter such as pool_max_conns. Other parameters that tune an
 // application's pool are ignored. The underlying store is a *pgstore.Store.
 //
-// A store with one connection prepares its statements if no pooler or proxy is in between. Any
+// A store with one connection prepares its statements over TCP, if no pooler or proxy is in between. Any
 // default_query_exec_mode other than cache_statement prevents that.
 //
 // Unlike in libpq, sslpassword cannot decrypt a PKCS #8 key.
