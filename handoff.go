@@ -110,7 +110,7 @@ func (q *localQueue) recordRelease(h *hold, now lease.Instant) {
 	root.markContended()
 	root.lastRelease = now
 	root.shortHolds = min(root.shortHolds+1, hotHolds)
-	if now.Sub(h.lease().Start()) >= turnTime {
+	if canHandOff := h.l.features.FIFO; !canHandOff || now.Sub(h.lease().Start()) >= turnTime {
 		root.shortHolds = 0
 	}
 }

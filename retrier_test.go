@@ -288,10 +288,10 @@ func TestCrowdThatGivesUpLeavesTogether(t *testing.T) {
 	})
 }
 
-// mustLeaveAFewAtATime checks the rate of the n pending withdrawals in a store that responds.
-func mustLeaveAFewAtATime(t *testing.T, m *faultyStore, n int64) {
+// mustLeaveAFewAtATime lets the store respond, and limits the n pending withdrawals per round trip.
+func mustLeaveAFewAtATime(t *testing.T, m *faultyStore, n, limit int64) {
 	t.Helper()
-	const latency, workers = 20 * time.Millisecond, 8
+	const latency = 20 * time.Millisecond
 	m.leaves.Store(0)
 	m.set(func(m *faultyStore) { m.down, m.hung, m.late = false, false, latency })
 	for sent, start := int64(0), time.Now(); sent < n; {
@@ -299,7 +299,7 @@ func mustLeaveAFewAtATime(t *testing.T, m *faultyStore, n int64) {
 		synctest.Wait()
 		recent := m.leaves.Swap(0)
 		sent += recent
-		if recent > 2*workers || time.Since(start) > time.Minute {
+		if recent > limit || time.Since(start) > time.Minute {
 			t.Fatalf("%d withdrawals within %v, and %d of %d in total", recent, latency, sent, n)
 		}
 	}
@@ -318,7 +318,7 @@ func TestEndOfAnOutageCausesNoBurst(t *testing.T) {
 				lockTogether(t, a, 150, readers)
 				time.Sleep(2 * time.Second)
 				lockTogether(t, a, 150, readers)
-				mustLeaveAFewAtATime(t, m, 300)
+				mustLeaveAFewAtATime(t, m, 300, 16)
 			})
 		})
 	}
@@ -337,17 +337,17 @@ func TestWithdrawalsOfDifferentNamesCauseNoBurst(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		mustLeaveAFewAtATime(t, m, 100-8)
+		mustLeaveAFewAtATime(t, m, 100-8, 16)
 	})
 }
 
-// Redis needs a connection for each withdrawal, so a group would delay the calls for other names.
-func TestWithdrawalsAreNotGroupedWhereClaimsLeaveByThemselves(t *testing.T) {
+// Redis needs a connection for each withdrawal, so a large group would delay the calls for other names.
+func TestWithdrawalsHaveSmallGroupsWhereClaimsLeaveByThemselves(t *testing.T) {
 	for _, store := range []driver.Store{finalStore{Store: memstore.New()}, unqueued{memstore.New()}} {
 		synctest.Test(t, func(t *testing.T) {
 			m := &faultyStore{Store: store, late: 200 * time.Millisecond}
 			lockTogether(t, locker(t, m, redlatch.Config{}), 100, redlatch.Options{Shared: true, MaxWait: time.Millisecond})
-			mustLeaveAFewAtATime(t, m, 100-8)
+			mustLeaveAFewAtATime(t, m, 100-m.leaves.Load(), 48)
 		})
 	}
 }

@@ -30,6 +30,7 @@ type Features struct {
 	LeasesRestart bool          // a failover restarts leases, so they can outlast their TTL; seals end on time
 	MinTTL        time.Duration // shorter leases are rejected
 	FinalJoin     bool          // Join obeys [lease.Claim].Final
+	CostlyJoins   bool          // each Join goes to several servers, where concurrent ones conflict
 }
 
 // Covers returns an error that lists the features of want that f lacks. A nonzero want.MinTTL is an

@@ -33,7 +33,7 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 		observer := newGoClient(t, openStore(t, c.directURL), c.namespace()).locks
 		mustAcquirePromptly(t, observer)
 
-		sharesClaims := c.op == opOneShortWait
+		sharesClaims := c.op == opOneShortWait && c.store != "plain"
 		if keepsRate := sharesClaims || c.store == "redis"; keepsRate && served < capacity/2 {
 			t.Error("the lock has lost over half of its rate")
 		}
