@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -139,7 +140,7 @@ func (x *index) all() []string {
 	x.s.mu.Lock()
 	defer x.s.mu.Unlock()
 
-	return keysOf(x.written)
+	return slices.Collect(maps.Keys(x.written))
 }
 
 // forget makes the next refresh rewrite the record after an error.
@@ -197,12 +198,4 @@ func (s *Store) prune() {
 	defer s.mu.Unlock()
 
 	s.book.Prune(elapsed.Now())
-}
-
-func keysOf(set map[string]struct{}) []string {
-	keys := make([]string, 0, len(set))
-	for key := range set {
-		keys = append(keys, key)
-	}
-	return keys
 }

@@ -1,6 +1,8 @@
 package redisstore
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -57,10 +59,7 @@ func (h *shards) end() {
 
 func (h *shards) close() {
 	h.mu.Lock()
-	subscribers := make([]*subscriber, 0, len(h.subscribers))
-	for _, in := range h.subscribers {
-		subscribers = append(subscribers, in)
-	}
+	subscribers := slices.Collect(maps.Values(h.subscribers))
 	h.mu.Unlock()
 
 	for _, in := range subscribers {
