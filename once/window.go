@@ -1,6 +1,7 @@
 package once
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -57,10 +58,7 @@ func After(d time.Duration) Window { return Window{every: d, after: true} }
 // Each window has its own lock, so a run that outlasts its window overlaps the next run. Use
 // [Scheduled] to prevent that.
 func Per(u Unit, in *time.Location) Window {
-	if in == nil {
-		in = time.UTC
-	}
-	return Window{unit: u, in: in}
+	return Window{unit: u, in: cmp.Or(in, time.UTC)}
 }
 
 // Slot returns a window that the caller names, for example after the date of the data to process. A

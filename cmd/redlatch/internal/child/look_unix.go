@@ -3,6 +3,7 @@
 package child
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -34,9 +35,7 @@ func Look(name string) (string, error) {
 		return "", lookError(name, failure)
 	}
 	for dir := range strings.SplitSeq(dirs, ":") {
-		if dir == "" {
-			dir = "." // as POSIX specifies
-		}
+		dir = cmp.Or(dir, ".") // as POSIX specifies
 		file := path.Join(dir, name)
 		if !strings.Contains(file, "/") {
 			file = "./" + file

@@ -2,6 +2,7 @@
 package configcmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -239,10 +240,7 @@ func storeConfigured(a *app.App) bool {
 }
 
 func initConfig(a *app.App) error {
-	path := a.ConfigFlag
-	if path == "" {
-		path = config.UserFile()
-	}
+	path := cmp.Or(a.ConfigFlag, config.UserFile())
 	if path == "" {
 		return exit.Configf("cannot find the user's configuration directory; specify a file with --config")
 	}

@@ -17,13 +17,12 @@ import (
 func Error(cmd *cobra.Command, err error) error {
 	f := exit.Usagef("%v", err)
 	f.Hint = cmd.CommandPath() + " --help lists the flags"
-	var wrong *pflag.InvalidValueError
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		f.Message = fmt.Sprintf("--%s: %v", wrong.GetFlag().Name, ValueError(wrong.GetFlag(), wrong.GetValue(), errors.Unwrap(wrong)))
 		return f
 	}
-	var unknown *pflag.NotExistError
-	if !errors.As(err, &unknown) {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
 		return f
 	}
 	f.Message = "unknown flag --" + unknown.GetSpecifiedName()

@@ -3,6 +3,7 @@
 package flock
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -68,10 +69,7 @@ func (o *Options) parseLong(word string, args []string) ([]string, error) {
 	case !known:
 		f := exit.Usagef("flock has no option --%s", lease.Printable(word))
 		f.Hint = "redlatch flock --help lists the options"
-		var words []string
-		for w := range longOptions {
-			words = append(words, w)
-		}
+		words := slices.Collect(maps.Keys(longOptions))
 		if near := nearest.Of(word, words); near != "" {
 			f.Hint = "did you mean --" + near + "?"
 		}
