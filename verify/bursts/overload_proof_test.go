@@ -24,7 +24,7 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 	eachCell(t, []selection{
 		{"go", storeNames, []operation{opOneShortWait}},
 		{"python", []string{"redis", "postgres"}, []operation{opOneShortWait}},
-		{"python", []string{"redis"}, []operation{opOneRetry}},
+		{"python", []string{"redis", "etcd"}, []operation{opOneRetry}},
 	}, func(t *testing.T, c cell) {
 		processes := openProcesses(t, c)
 		capacity := overload(t, processes, opOneLock, 2)
