@@ -174,3 +174,25 @@ func TestConcurrentJoinsDoNotConflict(t *testing.T) {
 		t.Errorf("%d readers needed %d transactions", readers, got)
 	}
 }
+
+// A batch outlives a caller that gives up, and would add its claim again after the withdrawal.
+func TestPollOfQueuedClaimEntersNoBatch(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	other := newStore(t, newClient(t, addrs...))
+	join(t, other, "n", claim(long), lease.Held)
+	waiter := claim(long)
+	var s *Store
+	var polled lease.Standing
+	s = delayedStore(t, addrs, 3, func() { polled = join(t, s, "n", waiter, lease.Waiting) })
+	queued := join(t, s, "n", waiter, lease.Waiting)
+	last := join(t, s, "n", claim(long), lease.Waiting) // its batch is in flight during the poll
+	if polled.Ticket != queued.Ticket {
+		t.Errorf("the poll changed ticket %d to %d", queued.Ticket, polled.Ticket)
+	}
+
+	leave(t, other, "n", waiter, lease.Waiting)
+	if st := join(t, s, "n", waiter, lease.Waiting); st.Ticket <= last.Ticket {
+		t.Errorf("a removed claim joined with ticket %d, want one above %d", st.Ticket, last.Ticket)
+	}
+}
