@@ -2,6 +2,7 @@ package vote
 
 import (
 	"context"
+	"errors"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
@@ -38,4 +39,11 @@ func WithSealRead(ctx context.Context, read *SealRead) context.Context {
 func SealReadOf(ctx context.Context) *SealRead {
 	read, _ := ctx.Value(sealReadKey{}).(*SealRead)
 	return read
+}
+
+// MissedMinority reports whether a call to a quorum failed only because it needs every server. Every
+// lock and record is on a majority, so the response of the other servers is still complete.
+func MissedMinority(err error) bool {
+	var quorum interface{ Minority() bool }
+	return errors.As(err, &quorum) && quorum.Minority()
 }

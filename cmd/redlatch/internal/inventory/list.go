@@ -16,8 +16,8 @@ import (
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/internal/listing"
+	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
-	"github.com/redlatch/redlatch/quorum"
 )
 
 const (
@@ -120,17 +120,10 @@ func List(ctx context.Context, source Source, o Options) (Result, error) {
 	return l.finish()
 }
 
-// IsMinority reports whether err concerns only a minority of a quorum's servers, so that the
-// response of the others is still valid.
-func IsMinority(err error) bool {
-	some, ok := errors.AsType[*quorum.NoQuorumError](err)
-	return ok && some.Minority()
-}
-
 // PartialCause returns the error to show for an entry of Result.Unread. If only some servers failed,
 // it does not call the whole store unavailable.
 func PartialCause(err error) error {
-	if fault, ok := errors.AsType[*driver.Fault](err); ok && (fault.Kind == driver.Unavailable || IsMinority(err)) {
+	if fault, ok := errors.AsType[*driver.Fault](err); ok && (fault.Kind == driver.Unavailable || vote.MissedMinority(err)) {
 		return fault
 	}
 	return err
@@ -169,7 +162,7 @@ func (l *lister) findNames(ctx context.Context) error {
 	ctx = listing.With(ctx, &listing.Receiver{Receive: l.receive, Wants: l.wants, WantsExpiry: l.wantsExpiry})
 	for name, err := range l.source.Names(ctx, l.o.LiteralPrefix()) {
 		switch {
-		case IsMinority(err), errors.Is(err, redlatch.ErrUnavailable):
+		case vote.MissedMinority(err), errors.Is(err, redlatch.ErrUnavailable):
 			outage = err
 			continue
 		case err != nil:
@@ -187,7 +180,7 @@ func (l *lister) findNames(ctx context.Context) error {
 	if outage == nil {
 		return nil
 	}
-	if l.found == 0 && !IsMinority(outage) {
+	if l.found == 0 && !vote.MissedMinority(outage) {
 		return outage
 	}
 	l.result.Unread = append(l.result.Unread, outage)
@@ -320,7 +313,7 @@ func (l *lister) finish() (Result, error) {
 	r := l.result
 	for _, err := range r.Unread {
 		// An empty list would be misleading if the error may have hidden every lock.
-		if len(r.Locks) == 0 && !IsMinority(err) && !isDamaged(err) {
+		if len(r.Locks) == 0 && !vote.MissedMinority(err) && !isDamaged(err) {
 			return Result{}, err
 		}
 	}

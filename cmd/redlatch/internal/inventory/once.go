@@ -11,6 +11,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/listing"
+	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )
@@ -45,7 +46,7 @@ func Periods(ctx context.Context, source Source, name string) ([]Lock, error) {
 		found, err = List(ctx, source, o) // one timeout should not fail the command
 	}
 	for _, unread := range found.Unread {
-		if errors.Is(unread, redlatch.ErrUnavailable) && !IsMinority(unread) {
+		if errors.Is(unread, redlatch.ErrUnavailable) && !vote.MissedMinority(unread) {
 			err = unread
 		}
 	}
