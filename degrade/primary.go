@@ -56,7 +56,7 @@ func callPrimary[T any](s *Store, ctx context.Context, name string, f func(ctx c
 func persist[T any](ctx context.Context, f func(ctx context.Context) (T, error)) (T, error) {
 	result, err := f(ctx)
 	for driver.Outage(err) && timedOut(err) {
-		slept := elapsed.Pause(ctx, pollInterval())
+		slept := elapsed.Pause(ctx, elapsed.PollInterval())
 		if !slept {
 			break
 		}
@@ -105,7 +105,7 @@ func (s *Store) startProbing() {
 			if responded {
 				return
 			}
-			slept := elapsed.Pause(s.ctx, pollInterval())
+			slept := elapsed.Pause(s.ctx, elapsed.PollInterval())
 			if !slept {
 				return
 			}

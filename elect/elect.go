@@ -15,7 +15,6 @@ import (
 	"errors"
 	"iter"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -81,7 +80,8 @@ func Run(ctx context.Context, locks *redlatch.Locker, name string, o Options, le
 			return err
 		}
 		failures++
-		if !elapsed.Pause(ctx, backoff(failures)) {
+		// A process that keeps losing leadership must not spin.
+		if !elapsed.Pause(ctx, elapsed.Backoff(failures, 100*time.Millisecond, 5*time.Second)) {
 			return cancellation.Cause(ctx)
 		}
 	}
@@ -142,15 +142,6 @@ func term(ctx context.Context, held *redlatch.Held, o Options, lead func(ctx con
 		err = cause // lead was interrupted and did not resign
 	}
 	return false, err
-}
-
-// backoff grows from 100 ms to 5 s, so that a process that keeps losing leadership does not spin.
-// Jitter spreads out the candidates' retries after an outage.
-func backoff(failures int) time.Duration {
-	const first, longest = 100 * time.Millisecond, 5 * time.Second
-	const maxDoublings = 6 // enough to exceed longest, without an overflow
-	d := min(first<<min(failures-1, maxDoublings), longest)
-	return d/2 + rand.N(d/2)
 }
 
 // Leader describes a leader. The zero value means that there is none.

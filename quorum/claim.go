@@ -116,7 +116,7 @@ func (s *Store) removeClaim(k *claim) {
 func (s *Store) queue(k *claim) {
 	l := s.queues[k.name]
 	if l == nil {
-		l = &localQueue{due: elapsed.Now().Add(pollInterval())}
+		l = &localQueue{due: elapsed.Now().Add(elapsed.PollInterval())}
 		s.queues[k.name] = l
 	}
 	k.queued = true

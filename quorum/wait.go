@@ -19,7 +19,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		if k == nil || !k.queued {
 			s.mu.Unlock()
 			st, err := s.poll(ctx, name, id)
-			return st, pollInterval(), err
+			return st, elapsed.PollInterval(), err
 		}
 		st, due, now := l.standing(k), l.due, elapsed.Now()
 		if st.Rev != rev || due > now {
@@ -27,7 +27,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 			return st, due.Sub(now), nil
 		}
 		c := k.request
-		l.due, l.hints = now.Add(pollInterval()), nil
+		l.due, l.hints = now.Add(elapsed.PollInterval()), nil
 		s.mu.Unlock()
 		st, err := s.retry(ctx, k, c)
 		return st, 0, err // a hint may have arrived in the meantime

@@ -2,7 +2,6 @@ package renewal
 
 import (
 	"context"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -115,11 +114,7 @@ func (s *Scheduler) probe(batch []*Entry) (failed []*Entry) {
 	return failed
 }
 
-// Backoff returns the delay after the given number of consecutive failures. It grows from 50 ms to
-// 1 s, with jitter so that the clients of a failed server do not all retry together.
+// Backoff returns the delay after the given number of consecutive failures.
 func Backoff(failures int) time.Duration {
-	const first, longest = 50 * time.Millisecond, time.Second
-	const maxDoublings = 5 // enough to exceed longest, without an overflow
-	d := min(first<<min(failures-1, maxDoublings), longest)
-	return d/2 + rand.N(d/2)
+	return elapsed.Backoff(failures, 50*time.Millisecond, time.Second)
 }

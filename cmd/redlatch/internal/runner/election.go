@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,10 +17,8 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/elapsed"
 )
-
-// maxDoublings is enough for retryDelay to reach a minute, and keeps its shift from overflowing.
-const maxDoublings = 6
 
 // ElectOptions configures Elect.
 type ElectOptions struct {
@@ -100,7 +97,8 @@ func (e *election) campaign(changed func(flag string) bool) error {
 			}
 		}
 		fails++
-		if err := e.backOff(err, retryDelay(fails)); err != nil {
+		// The delay lets other candidates take over, and keeps a failing command out of a tight loop.
+		if err := e.backOff(err, elapsed.Backoff(fails, time.Second, time.Minute)); err != nil {
 			return err
 		}
 	}
@@ -229,11 +227,4 @@ func (e *election) backOff(why error, d time.Duration) error {
 			}
 		}
 	}
-}
-
-// retryDelay grows from a second to a minute, with jitter, so that other candidates can take over
-// and a failing command does not restart in a tight loop.
-func retryDelay(fails int) time.Duration {
-	d := min(time.Second<<min(fails-1, maxDoublings), time.Minute)
-	return d/2 + rand.N(d/2)
 }
