@@ -7,10 +7,13 @@ import (
 
 func TestPostgresParametersAreHonored(t *testing.T) {
 	for query, want := range map[string]string{
-		"options=-csearch_path=jobs":                  "options=-csearch_path%3Djobs",
-		"options=-c+search_path%3Dj+-c+timezone%3D+2": "options=-c%20search_path%3Dj%20-c%20timezone%3D%2B2",
-		"default_query_exec_mode=simple_protocol":     "statement_cache_capacity=0",
-		"default_query_exec_mode=cache_statement":     "",
+		"options=-csearch_path=jobs":                              "options=-csearch_path%3Djobs",
+		"options=-c+search_path%3Dj+-c+timezone%3D+2":             "options=-c%20search_path%3Dj%20-c%20timezone%3D%2B2",
+		"default_query_exec_mode=simple_protocol":                 "statement_cache_capacity=0",
+		"statement_cache_capacity=0":                              "statement_cache_capacity=0",
+		"statement_cache_capacity=9":                              "",
+		"statement_cache_capacity=0&default_query_exec_mode=exec": "statement_cache_capacity=0",
+		"default_query_exec_mode=cache_statement":                 "",
 		"passfile=a+b":                          "passfile=a%2Bb",
 		"sslMode=verify-full":                   "sslmode=verify-full",
 		"sslmode=verify-full&ssl=true":          "sslmode=verify-full",
