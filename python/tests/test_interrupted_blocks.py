@@ -130,11 +130,26 @@ def test_block_calls_a_patched_acquire():
             pass
 
 
-def test_exit_can_be_patched_with_its_signature():
-    patch = mock.patch.object(redlatch.Mutex, "__exit__", autospec=True)
-    with patch as patched, redlatch.mutex("x"):
+def assert_exit_can_be_observed(manager):
+    kind = type(manager)
+    patch = mock.patch.object(kind, "__exit__", autospec=True, side_effect=kind.__exit__)
+    with patch as patched, manager:
         pass
-    patched.assert_called_once()
+    patched.assert_called_once_with(manager, None, None, None)
+
+
+@pytest.mark.parametrize("create", [redlatch.lock, redlatch.mutex])
+def test_exit_can_be_patched_with_its_signature(create):
+    assert_exit_can_be_observed(create("x"))
+    assert_released("x")
+
+
+@pytest.mark.unix
+def test_exit_of_a_converted_lock_can_be_patched(converted, name):
+    from redlatch.redis_py import Lock
+
+    assert_exit_can_be_observed(Lock(converted, name, timeout=LONG))
+    assert not converted.exists(name)
 
 
 def test_block_waits_for_an_exit_stack_that_another_thread_closes():
