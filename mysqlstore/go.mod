@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/redlatch/redlatch v0.0.0-20261231170718-c5ee7fdb6272
+	github.com/redlatch/redlatch v0.0.0-20261231224415-7ce5adb2012b
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect

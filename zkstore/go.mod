@@ -4,5 +4,5 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/redlatch/redlatch v0.0.0-20261231170718-c5ee7fdb6272
+	github.com/redlatch/redlatch v0.0.0-20261231224415-7ce5adb2012b
 )
