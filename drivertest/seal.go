@@ -15,6 +15,7 @@ import (
 var sealCases = []testCase{
 	{file: "seal", title: "a seal blocks grants until it expires", run: sealCloses, needs: seals},
 	{file: "seal", title: "a SealFail claim is not queued on a sealed lock", run: sealFails, needs: seals},
+	{file: "seal", title: "a seal is reported for as long as it blocks grants", run: sealReportedToItsEnd, needs: seals},
 	{file: "seal", title: "waiters are notified of a seal and keep their positions", run: sealNotifiesWaiters, needs: seals},
 	{file: "seal", title: "a seal's value is preserved", run: sealValue, needs: seals},
 	{file: "seal", title: "only a holder can seal", run: onlyHoldersSeal, needs: seals},
@@ -70,6 +71,29 @@ func sealFails(w *fixture) {
 		}
 	}
 	a.checkQueue(w.name(), nil, nil)
+}
+
+// A caller that is refused without a seal or a holder neither gets the seal's value nor waits.
+func sealReportedToItsEnd(w *fixture) {
+	const shortestPause = 100 * time.Microsecond
+	a, b := w.process(), w.process()
+	mine := w.claim()
+	a.holds(w.name(), mine)
+	a.leaveWithSeal(w.name(), mine, lease.Seal{For: w.short, Value: "done"})
+	for end := time.Now().Add(w.short + hangTimeout); ; {
+		overdue := time.Now().After(end)
+		st := b.join(w.name(), w.claim(noWait, sealFail))
+		if st.State == lease.Held {
+			return
+		}
+		if !st.Seal.Closed() && st.Holder == nil {
+			w.Fatalf("Join returned %v with neither a seal nor a holder", st.State)
+		}
+		if overdue {
+			w.Fatalf("a seal for %v has not ended; %s", w.short, b.describe(w.name()))
+		}
+		elapsed.Pause(w.Context(), max(st.Seal.For/2, shortestPause))
+	}
 }
 
 func sealNotifiesWaiters(w *fixture) {

@@ -224,12 +224,13 @@ func SealText(s lease.Seal) string {
 	return cmp.Or(s.Victim, NoVictim) + v.Encode()
 }
 
-// ParseSeal parses a stored seal that expires after left.
+// ParseSeal parses a stored seal whose PTTL is left. Redis keeps a key for one more millisecond
+// once its PTTL is 0, and the seal blocks grants until then.
 func ParseSeal(text string, left time.Duration) lease.Seal {
-	if len(text) < len(NoVictim) || left <= 0 {
+	if len(text) < len(NoVictim) || left < 0 {
 		return lease.Seal{}
 	}
-	s := lease.Seal{For: left}
+	s := lease.Seal{For: max(left, time.Millisecond)}
 	if victim := text[:len(NoVictim)]; victim != NoVictim {
 		s.Victim = victim
 	}
