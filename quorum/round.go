@@ -500,6 +500,7 @@ func (r *round) findBlocker(st *lease.Standing) (most, all int) {
 		holder := *st.Holder
 		holder.Ticket, _ = mostFrequent(at[holder.ID+"\n"+holder.Foreign])
 		st.Holder = &holder
+		st.Seal = lease.Seal{} // a seal on other members must not end a wait for this holder
 	}
 	return most, all
 }
