@@ -1,7 +1,9 @@
 package browser
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -55,6 +57,14 @@ func proxy(t *testing.T, backend string) (base string, down *atomic.Bool) {
 			http.Error(w, "bad gateway", http.StatusBadGateway)
 			return
 		}
+		// The server closes the request's body when the response starts. If the transport has not
+		// yet read to the end, it closes the backend's connection, which truncates the response.
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
 		forward.ServeHTTP(w, r)
 	})))
 	t.Cleanup(server.Close)
