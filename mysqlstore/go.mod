@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/redlatch/redlatch v0.0.0-20270101051819-311b49babf3f
+	github.com/redlatch/redlatch v0.0.0-20270101063733-84fe4630504e
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect
