@@ -36,8 +36,15 @@ func startCluster(t *testing.T, w *workload, config servertest.RedisConfig) *ser
 func startReplicatedCluster(t *testing.T, w *workload, query string) *servertest.RedisCluster {
 	c, url := newCluster(t, 1, servertest.RedisConfig{})
 	w.started()
-	for _, node := range c.Nodes {
-		await(t, "a node to know all replicas", func() bool { return strings.Count(do(t, node, "CLUSTER NODES").(string), "slave") == 3 })
+	// A node can list a replica before it knows whose replica that is.
+	// Until then, a master ignores the replica's request for a failover.
+	for _, master := range c.Nodes[:3] {
+		replicaEntry := "slave " + nodeID(t, master)
+		for _, node := range c.Nodes {
+			await(t, "a node to know the replica of a master", func() bool {
+				return strings.Contains(do(t, node, "CLUSTER NODES").(string), replicaEntry)
+			})
+		}
 	}
 	w.start(url + query)
 	c.Settled()
