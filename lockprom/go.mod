@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redlatch/redlatch v0.0.0-20270101063733-84fe4630504e
+	github.com/redlatch/redlatch v0.0.0-20270101113855-8f165538e618
 )
 
 require (
