@@ -166,6 +166,19 @@ func TestClusters(t *testing.T) {
 	}
 }
 
+func TestClusterClaimsReplicasOnlyIfItSawThem(t *testing.T) {
+	for _, required := range []Requirements{{}, {Replicas: 1}} {
+		for want, findings := range map[string][]Finding{
+			"masters may have replicas": Cluster("", errSilent, 0, required),
+			"masters have replicas":     Cluster("cluster_known_nodes:6\r\ncluster_size:3\r\n", nil, 0, required),
+		} {
+			if got := findingOf(t, findings, "strict"); !strings.HasPrefix(got.Reason, want) {
+				t.Errorf("got %+v, want %q", got, want)
+			}
+		}
+	}
+}
+
 func TestStandbyNotificationHint(t *testing.T) {
 	got := findingOf(t, Postgres(&Database{Standby: true, Messages: errSilent}), "messages")
 	if got.Result != Warn || !strings.Contains(got.Fix, "primary") {
