@@ -44,7 +44,7 @@ func (c *connector) Connect(ctx context.Context) (sqldriver.Conn, error) {
 	}
 	conn, err := inner.Connect(ctx)
 	if err != nil && ctx.Err() == nil {
-		err = h.fault(err)
+		err = h.fault(opener.WithCAAdvice(err))
 	}
 	return conn, err
 }

@@ -17,6 +17,7 @@
 //
 // The parameters tls_ca, tls_cert and sslaccept=strict raise sslmode to verify-full, unless it is
 // disable or verify-ca. The parameters ssl=true and skip_verify=true raise it to at least require.
+// Without a CA file, verify-ca uses the system's roots and also verifies the host name.
 //
 // If the URL has several hosts, standbys are skipped, and only the first host is looked up in
 // .pgpass. Each must complete the login within 2 s, unless connect_timeout is set.
