@@ -12,7 +12,6 @@ import redis
 
 import golang
 import redlatch
-from adopted import fresh_state  # noqa: F401
 from redlatch.redis_py import adopt
 from support import until
 

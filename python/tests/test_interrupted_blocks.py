@@ -50,13 +50,10 @@ def test_wrappers_on_each_python(version, monkeypatch, private_redis_url, tmp_pa
 def converted(redis_url):
     import redis
 
-    from redlatch.redis_py import _lock, adopt
+    from redlatch.redis_py import adopt
 
     with redis.Redis.from_url(redis_url) as client:
         yield adopt(client, renew="with")
-    # A later test must not find this agent. Windows cannot import adopted.fresh_state.
-    _lock._server.cache_clear()
-    _lock._bindings.clear()
 
 
 @pytest.mark.unix

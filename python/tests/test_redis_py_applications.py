@@ -18,7 +18,6 @@ from adopted import (  # noqa: F401
     both_modules,
     converted,
     fallbacks,
-    fresh_state,
     holding,
     in_event_loop,
     old,

@@ -19,7 +19,7 @@ from redis.retry import Retry
 
 import redlatch.testing
 import secured
-from adopted import fresh_state, serve  # noqa: F401
+from adopted import serve  # noqa: F401
 from redlatch.redis_py import Lock, adopt
 from secured import HOST, PASSWORD, SENTINEL_PASSWORD
 from support import LONG, command, until

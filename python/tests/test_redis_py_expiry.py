@@ -16,7 +16,6 @@ from redis.exceptions import LockError, LockNotOwnedError
 from adopted import (  # noqa: F401
     both_modules,
     converted,
-    fresh_state,
     holding,
     in_event_loop,
     old,

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from adopted import fresh_state, in_event_loop  # noqa: F401
+from adopted import in_event_loop
 from support import LONG, until
 from topologies import Cluster, Relayed, Sentinel, Standalone
 from twins import LOST, every_kind, twins_on

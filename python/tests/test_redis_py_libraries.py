@@ -8,7 +8,7 @@ import pytest
 import redis.lock
 
 import pages
-from adopted import fresh_state, old, who  # noqa: F401
+from adopted import old, who  # noqa: F401
 from redlatch.redis_py import adopt
 from support import LONG, until
 

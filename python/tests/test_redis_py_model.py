@@ -14,7 +14,6 @@ import pytest
 import redis
 import redis.asyncio
 
-from adopted import fresh_state  # noqa: F401
 from redlatch.redis_py import adopt
 
 SEED = 1

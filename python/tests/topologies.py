@@ -118,9 +118,12 @@ class Cluster:
         for node, peer in itertools.permutations(nodes, 2):
             node.call("CLUSTER", "MEET", HOST, peer.port, buses[peer])
         until(lambda: all(map(_serves_cluster, nodes)))
-        self._replica.call("CLUSTER", "REPLICATE", self.master.call("CLUSTER", "MYID"))
+        master_id = self.master.call("CLUSTER", "MYID")
+        self._replica.call("CLUSTER", "REPLICATE", master_id)
         _wait_for_replica(self.master)
-        until(lambda: all("slave" in node.call("CLUSTER", "NODES") for node in nodes))
+        # A node can list a replica before it knows whose replica that is.
+        # Until then, the master ignores the replica's request for a failover.
+        until(lambda: all(f"slave {master_id}" in node.call("CLUSTER", "NODES") for node in nodes))
 
     def connect(self, module):
         return module.RedisCluster(host=HOST, port=self._other.port)
