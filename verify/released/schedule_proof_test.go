@@ -38,8 +38,8 @@ func TestReleaseWorksBesideScheduledRuns(t *testing.T) {
 	})
 }
 
-// eachStoreWithScheduledRuns runs test on every store, with the current command and that of v0.6,
-// which is the first release that has once --schedule.
+// eachStoreWithScheduledRuns runs test on the stores of v0.6, with its command and the current one.
+// v0.6 is the first release that has once --schedule.
 func eachStoreWithScheduledRuns(t *testing.T, test func(current, old caller)) {
 	first := slices.IndexFunc(releases, func(r release) bool { return r.scheduledRuns })
 	eachReleasedStore(t, releases[first:first+1], func(t *testing.T, r release, url string) {
