@@ -50,10 +50,10 @@ func buildEtcd(ctx context.Context, dir, line string) (version string, err error
 func etcdProofs() []proof {
 	var all []proof
 	for _, line := range etcdLines {
-		p := fixed("etcd/"+line, "Conformance and paused-leader tests on the latest etcd "+line, func(ctx context.Context) outcome {
+		p := fixed("etcd/"+line, "Conformance and paused-leader tests on the latest etcd "+line, goTests("etcdstore"), func(ctx context.Context) outcome {
 			return tryEtcd(ctx, line, []string{"-tags=proof", "-run=" + etcdTests, "./etcdstore"})
 		})
-		p.concurrent, p.ignores = true, testsExcept("etcdstore")
+		p.concurrent = true
 		all = append(all, p)
 	}
 	return all

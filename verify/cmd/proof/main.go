@@ -16,9 +16,9 @@
 // if a selected proof did not complete.
 //
 // With -release, it runs all that a release requires: the stages of .ci/run, the tests for Windows,
-// the builds for every platform and both sets. It records each pass, skips the parts that have passed
-// on the same content, and ends with a table. With -status, it only prints that table. Both exit
-// with 2 if a part is missing.
+// the builds for every platform and both sets. It records each pass in .release-check, skips the
+// parts that have passed with the same inputs, and ends with a table. With -status, it only prints
+// that table. Both exit with 2 if a part is missing.
 package main
 
 import (
@@ -41,6 +41,7 @@ import (
 
 const (
 	defaultBudget = 8 * time.Minute
+	releaseBudget = 30 * time.Minute // gives torture and simulation a fifth of the release check
 	minBudget     = 10 * time.Second // allows for the startup of a search
 	maxConcurrent = 3                // proofs that mostly wait
 )
@@ -56,7 +57,7 @@ func main() {
 }
 
 func run() (code int, err error) {
-	budget := flag.Duration("for", defaultBudget, "time for the random searches of all shards together")
+	budget := flag.Duration("for", 0, fmt.Sprintf("time for the random searches of all shards together (default %v, or %v with -release)", defaultBudget, releaseBudget))
 	prerelease := flag.Bool("prerelease", false, "run the pre-release set instead: other server versions, mixed releases and benchmarks")
 	release := flag.Bool("release", false, "run the parts that a release requires and that have not yet passed")
 	status := flag.Bool("status", false, "print the state of the parts that a release requires, and exit")
@@ -81,8 +82,8 @@ func run() (code int, err error) {
 	if *status {
 		return 0, checkRelease(context.Background(), os.Stdout, all, nil, nil)
 	}
-	if *release && *budget < defaultBudget {
-		return 0, fmt.Errorf("-for %v is too short for a release: use at least %v", *budget, defaultBudget)
+	if *budget, err = searchTime(*budget, *release); err != nil {
+		return 0, err
 	}
 	pattern, err := regexp.Compile(*only)
 	if err != nil {
@@ -129,6 +130,17 @@ func run() (code int, err error) {
 	line, code := summarize(runAll(ctx, chosen, runOne), set, len(chosen), len(all))
 	fmt.Printf("%s; took %v\n", line, time.Since(began).Round(time.Second))
 	return code, nil
+}
+
+// searchTime returns the time for all random searches, given the value of -for.
+func searchTime(requested time.Duration, isRelease bool) (time.Duration, error) {
+	if !isRelease {
+		return cmp.Or(requested, defaultBudget), nil
+	}
+	if requested != 0 && requested < releaseBudget {
+		return 0, fmt.Errorf("-for %v is too short for a release: use at least %v", requested, releaseBudget)
+	}
+	return cmp.Or(requested, releaseBudget), nil
 }
 
 // runAll starts the proofs in order until ctx ends. Concurrent proofs run several at a time, and

@@ -112,7 +112,7 @@ func TestOnlyTestsThatRanAndPassedAreOK(t *testing.T) {
 		{"--- PASS: TestA (0.00s)\n--- FAIL: TestB (0.00s)\n", failed, 1},
 		{"panic: test timed out\n", failed, 1},
 	} {
-		r := fixed("p", "", func(context.Context) outcome { return testOutcome(tc.output, tc.err) }).within(t.Context(), time.Second, 1)
+		r := fixed("p", "", inputs{}, func(context.Context) outcome { return testOutcome(tc.output, tc.err) }).within(t.Context(), time.Second, 1)
 		if _, code := summarize([]result{r}, "regular", 1, 1); code != tc.code || strings.Contains(r.String(), " ok: ") != (code == 0) {
 			t.Errorf("output %q: exit code %d, want %d: %v", tc.output, code, tc.code, r)
 		}
@@ -120,7 +120,7 @@ func TestOnlyTestsThatRanAndPassedAreOK(t *testing.T) {
 }
 
 func TestPartialRunStatesItsCoverage(t *testing.T) {
-	passing := fixed("p", "", func(context.Context) outcome { return outcome{count: 3, unit: "mutants"} })
+	passing := fixed("p", "", inputs{}, func(context.Context) outcome { return outcome{count: 3, unit: "mutants"} })
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	done, interrupted := passing.within(t.Context(), 0, 0), passing.within(canceled, 0, 0)
@@ -137,6 +137,24 @@ func TestPartialRunStatesItsCoverage(t *testing.T) {
 	} {
 		if line, code := summarize(tc.results, "regular", tc.chosen, tc.all); !strings.HasPrefix(line, tc.prefix) || code != tc.code {
 			t.Errorf("summarize = %q, %d; want %q, %d", line, code, tc.prefix, tc.code)
+		}
+	}
+}
+
+func TestReleaseSearchesForAtLeastItsBudget(t *testing.T) {
+	for _, tc := range []struct {
+		requested time.Duration
+		isRelease bool
+		want      time.Duration // 0 for an error
+	}{
+		{0, false, defaultBudget},
+		{time.Minute, false, time.Minute},
+		{0, true, releaseBudget},
+		{2 * releaseBudget, true, 2 * releaseBudget},
+		{defaultBudget, true, 0},
+	} {
+		if got, err := searchTime(tc.requested, tc.isRelease); got != tc.want || (err != nil) != (tc.want == 0) {
+			t.Errorf("searchTime(%v, %t) = %v, %v; want %v", tc.requested, tc.isRelease, got, err, tc.want)
 		}
 	}
 }

@@ -11,9 +11,7 @@ const maintenancePackage = "./verify/maintenance"
 func maintenanceProofs() []proof {
 	var all []proof
 	add := func(server string, run func(context.Context) outcome) {
-		p := fixed("maintenance/"+server, "Rows of the maintenance table on "+server, run)
-		p.ignores = testsExcept(maintenancePackage)
-		all = append(all, p)
+		all = append(all, fixed("maintenance/"+server, "Rows of the maintenance table on "+server, goTests(maintenancePackage), run))
 	}
 	for _, line := range []string{"v3.5", "v3.6"} {
 		add("etcd-"+line, func(ctx context.Context) outcome { return tryEtcd(ctx, line, maintenanceArgs("/^etcd$")) })

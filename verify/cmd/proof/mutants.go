@@ -10,13 +10,12 @@ import (
 )
 
 func mutantProof() proof {
-	p := fixed("mutants", "Mutation tests, which remove one safeguard each", testMutants)
-	p.detects = "a surviving mutant"
-	var dirs []string
+	in := inputs{built: []string{"verify/mutants"}}
 	for _, m := range mutants.All() {
-		dirs = append(dirs, m.Dir)
+		in.tested = append(in.tested, m.Dir)
 	}
-	p.ignores = testsExcept(dirs...)
+	p := fixed("mutants", "Mutation tests, which remove one safeguard each", in, testMutants)
+	p.detects = "a surviving mutant"
 	return p
 }
 

@@ -30,10 +30,10 @@ type serverTest func(ctx context.Context, programs string, testArgs []string) ou
 
 // onServer returns a proof that installs a server, and calls try with the Go packages to test.
 func onServer(name string, try serverTest, packages ...string) proof {
-	p := fixed("newest/"+name, "Tests on the package "+name+", installed with micromamba", func(ctx context.Context) outcome {
+	p := fixed("newest/"+name, "Tests on the package "+name+", installed with micromamba", goTests(packages...).withoutProofFiles(), func(ctx context.Context) outcome {
 		return installAndTry(ctx, name, try, packages)
 	})
-	p.concurrent, p.ignores = true, testsExcept(packages...)
+	p.concurrent = true
 	return p
 }
 

@@ -15,16 +15,21 @@ import (
 	"github.com/redlatch/redlatch/verify/sim/redlock"
 )
 
+var simulators = inputs{built: []string{"verify/sim", "verify/sim/redlock"}}
+
 // regularProofs returns the proofs of make proof, in execution order.
-func regularProofs() ([]proof, error) {
+func regularProofs() ([]proof, error) { return regularProofsWith(nil) }
+
+// regularProofsWith is like regularProofs, but passes flags to the long tests of some packages.
+func regularProofsWith(testFlags map[string][]string) ([]proof, error) {
 	searches := []proof{
 		simulation("games", "Simulation in virtual time: process pauses and crashes, clock steps, lost and duplicated messages, Redis crashes and data loss", sim.Config{}),
 		simulation("games/strict", "Simulation of failovers, with locks that wait for all replicas", sim.Config{Strict: true}),
 		simulation("games/crowds", "Simulation of readers, writers and semaphores", sim.Config{Crowds: true}),
-		search("games/quorum", "Simulation of a quorum of independent servers", "two holders, or a non-increasing fence", 2, quorums),
+		search("games/quorum", "Simulation of a quorum of independent servers", "two holders, or a non-increasing fence", 2, simulators, quorums),
 		differentialProof(),
 	}
-	goTests, goErr := testProofs(false)
+	goTests, goErr := testProofs(false, testFlags)
 	pythonTests, pythonErr := pytestProofs()
 	all := slices.Concat(searches, tortureProofs(), pythonProofs(), goTests, pythonTests, []proof{mutantProof()})
 	return all, errors.Join(goErr, pythonErr)
@@ -32,7 +37,7 @@ func regularProofs() ([]proof, error) {
 
 // prereleaseProofs returns the proofs that build or download other servers, releases and libraries.
 func prereleaseProofs() ([]proof, error) {
-	tests, err := testProofs(true)
+	tests, err := testProofs(true, nil)
 	all := slices.Concat(mixedProofs(), tests, []proof{rehearsalProof(), raceProof()}, newestProofs(), etcdProofs(), maintenanceProofs())
 	for i := range all {
 		all[i].setFlag = "-prerelease "
@@ -66,7 +71,7 @@ func eachSeed(ctx context.Context, budget time.Duration, from uint64, simulate f
 }
 
 func simulation(name, description string, first sim.Config) proof {
-	return search(name, description, "two holders, a non-increasing fence, a stuck lock", 2, func(ctx context.Context, budget time.Duration, seed uint64) (o outcome) {
+	return search(name, description, "two holders, a non-increasing fence, a stuck lock", 2, simulators, func(ctx context.Context, budget time.Duration, seed uint64) (o outcome) {
 		var mu sync.Mutex
 		var sum sim.Sum
 		eachSeed(ctx, budget, seed, func(seed uint64) bool {

@@ -5,20 +5,19 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/redlatch/redlatch/verify/torture"
 )
 
-const (
-	goMod = "require github.com/redlatch/redlatch v0.0.0-1\nrequire (\n\tgithub.com/redlatch/redlatch/pgstore v0.0.0-1\n\texample.com/library v1.0.0\n)\n"
-	goSum = "github.com/redlatch/redlatch v0.0.0-1/go.mod h1:a=\n"
-)
+const goMod = "module a\n"
 
 func mustGit(t *testing.T, args ...string) {
 	t.Helper()
@@ -46,12 +45,11 @@ func enterNewRepository(t *testing.T) {
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	mustGit(t, "init", "--quiet", "--initial-branch=main")
 	write(t, "a/go.mod", goMod)
-	write(t, "a/go.sum", goSum)
-	commit(t, ".gitignore", passesFile)
+	commit(t, passesFile, "")
 }
 
 func passing(name string) proof {
-	return fixed(name, "", func(context.Context) outcome { return outcome{count: 1} })
+	return fixed(name, "", wholeTree, func(context.Context) outcome { return outcome{count: 1} })
 }
 
 // check runs the release check, and returns the names of the parts that it ran.
@@ -68,8 +66,8 @@ func check(t *testing.T, parts ...proof) (ran, output string, err error) {
 func TestReleaseCheckContinuesAfterFailureAndResumes(t *testing.T) {
 	enterNewRepository(t)
 	t.Setenv("TMPDIR", t.TempDir())
-	empty := fixed("c", "", func(context.Context) outcome { return outcome{} })
-	ran, table, err := check(t, script("a", "", "true"), script("b", "", "false"), empty, passing("d"))
+	empty := fixed("c", "", wholeTree, func(context.Context) outcome { return outcome{} })
+	ran, table, err := check(t, script("a", "", wholeTree, "true"), script("b", "", wholeTree, "false"), empty, passing("d"))
 	if ran != "a b c d" || err == nil || !strings.Contains(err.Error(), "(b, c)") {
 		t.Fatalf("the first run started %q, and returned %v", ran, err)
 	}
@@ -83,31 +81,67 @@ func TestReleaseCheckContinuesAfterFailureAndResumes(t *testing.T) {
 	}
 }
 
-func TestEditRepeatsThePartsThatDependOnIt(t *testing.T) {
-	stage, testsOfA, anyCode := passing("stage"), passing("a"), passing("any")
-	stage.checksWholeTree, testsOfA.ignores = true, testsExcept("./a/...")
-	for _, tc := range []struct{ name, file, text, want string }{
-		{"a new commit", "a/go.mod", goMod, ""},
-		{"Markdown", "docs/a page.md", "text", "stage"},
-		{"the version", versionFile, "1.0.0", "stage"},
-		{"the pins", "a/go.mod", strings.ReplaceAll(goMod, "0-1", "0-2"), "stage"},
-		{"the sums of the pins", "a/go.sum", strings.NewReplacer("0-1", "0-2", "a=", "b=").Replace(goSum), "stage"},
-		{"a dependency", "a/go.mod", strings.Replace(goMod, "v1.0.0", "v1.0.1", 1), "stage a any"},
-		{"source", "b/b.lua", "", "stage a any"},
-		{"a test of the package", "a/a_test.go", "", "stage a any"},
-		{"a test of Python", "python/tests/test_a.py", "", "stage any"},
-		{"a test of another package", "ab/a_test.go", "", "stage any"},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			enterNewRepository(t)
-			if _, _, err := check(t, stage, testsOfA, anyCode); err != nil {
-				t.Fatal(err)
-			}
-			commit(t, tc.file, tc.text)
-			if ran, _, err := check(t, stage, testsOfA, anyCode); ran != tc.want || err != nil {
-				t.Errorf("the edit repeated %q, want %q (%v)", ran, tc.want, err)
-			}
-		})
+func TestEachRunRewritesThePasses(t *testing.T) {
+	enterNewRepository(t)
+	a, b := passing("a"), passing("b")
+	a.inputs, b.inputs = inputs{files: []string{"a.txt"}}, inputs{files: []string{"b.txt"}}
+	wantPasses := func(names string) {
+		t.Helper()
+		text, err := os.ReadFile(passesFile)
+		got := regexp.MustCompile(` \w{16} \w+\n`).ReplaceAllString(string(text), ";")
+		if got != names || err != nil {
+			t.Fatalf("the file has %q, want the passes %q (%v)", text, names, err)
+		}
+	}
+	if _, _, err := check(t, a, b, passing("removed")); err != nil {
+		t.Fatal(err)
+	}
+	wantPasses("a;b;removed;")
+
+	commit(t, "a.txt", "an edit")
+	if err := checkRelease(t.Context(), io.Discard, []proof{a, b}, nil, nil); err == nil {
+		t.Error("the status is complete, although a pass is outdated")
+	}
+	wantPasses("a;b;removed;")
+
+	failing := script("a", "", a.inputs, "false")
+	t.Setenv("TMPDIR", t.TempDir())
+	if ran, _, err := check(t, failing, b); ran != "a" || err == nil {
+		t.Errorf("the check ran %q, and returned %v", ran, err)
+	}
+	wantPasses("b;")
+
+	if ran, _, err := check(t, a, b); ran != "a" || err != nil {
+		t.Errorf("the check ran %q, and returned %v", ran, err)
+	}
+	wantPasses("a;b;")
+}
+
+func TestCloneResumesFromCommittedPasses(t *testing.T) {
+	enterNewRepository(t)
+	if _, _, err := check(t, passing("a")); err != nil {
+		t.Fatal(err)
+	}
+	mustGit(t, "commit", "--quiet", "--all", "--message=passes")
+	clone := t.TempDir()
+	mustGit(t, "clone", "--quiet", ".", clone)
+	t.Chdir(clone)
+	if ran, _, err := check(t, passing("a"), passing("b")); ran != "b" || err != nil {
+		t.Errorf("the clone ran %q, want only b (%v)", ran, err)
+	}
+}
+
+func TestConcurrentPartsKeepEachOthersPasses(t *testing.T) {
+	enterNewRepository(t)
+	var parts []proof
+	for i := range 4 * maxConcurrent {
+		p := passing(strconv.Itoa(i))
+		p.concurrent = true
+		parts = append(parts, p)
+	}
+	run := func(p proof) result { return p.within(t.Context(), 0, 0) }
+	if err := checkRelease(t.Context(), io.Discard, parts, parts, run); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -115,8 +149,8 @@ func TestPassIsNotRecordedIfTheTreeChanges(t *testing.T) {
 	for name, edit := range map[string]func(*testing.T, string, string){"committed": commit, "uncommitted": write} {
 		t.Run(name, func(t *testing.T) {
 			enterNewRepository(t)
-			_, output, err := check(t, fixed("a", "", func(context.Context) outcome {
-				edit(t, "new.go", "")
+			_, output, err := check(t, fixed("a", "", wholeTree, func(context.Context) outcome {
+				edit(t, "new.txt", "")
 				return outcome{count: 1}
 			}))
 			if err == nil || !strings.Contains(output, "not recorded") {
@@ -129,7 +163,7 @@ func TestPassIsNotRecordedIfTheTreeChanges(t *testing.T) {
 func TestPassIsNotRecordedIfAnEditIsRevertedDuringThePart(t *testing.T) {
 	enterNewRepository(t)
 	writing := func(name, text string) proof {
-		return fixed(name, "", func(context.Context) outcome {
+		return fixed(name, "", wholeTree, func(context.Context) outcome {
 			write(t, "a/go.mod", text)
 			return outcome{count: 1}
 		})
@@ -145,7 +179,7 @@ func TestPartsDoNotInheritVariablesThatSelectOtherCode(t *testing.T) {
 	var parts []proof
 	for _, name := range []string{"REDLATCH_BIN", "REDLATCH_TEST_BINARY", "PYTHONPATH", "PYTEST_ADDOPTS"} {
 		t.Setenv(name, "other")
-		parts = append(parts, script(name, "", "sh", "-c", "! printenv "+name))
+		parts = append(parts, script(name, "", wholeTree, "sh", "-c", "! printenv "+name))
 	}
 	if _, _, err := check(t, parts...); err != nil {
 		t.Error(err)
@@ -181,7 +215,8 @@ func TestReleaseHasEachPartOnce(t *testing.T) {
 	}
 	all := names(release)
 	for _, name := range append(names(slices.Concat(regular, prerelease)), "ci/readme", "windows", "platforms", "rehearsal", "race", "mutants", "pytest/name_corpus") {
-		if !slices.Contains(all, name) && !strings.HasPrefix(name, "torture/") {
+		isOptional := strings.HasPrefix(name, "torture/") || name == "tests/bench"
+		if !slices.Contains(all, name) && !isOptional {
 			t.Errorf("a release does not require %s", name)
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 // script returns a proof that passes if the program exits with 0.
-func script(name, description, program string, args ...string) proof {
-	return fixed(name, description, func(ctx context.Context) outcome {
+func script(name, description string, in inputs, program string, args ...string) proof {
+	return fixed(name, description, in, func(ctx context.Context) outcome {
 		o := outcome{count: 1, unit: "command"}
 		if output, err := runProgram(ctx, nil, program, args...); err != nil {
 			o.findings = []finding{{
@@ -27,7 +27,7 @@ func script(name, description, program string, args ...string) proof {
 // pytestProofs returns one proof for each Python module that has tests with the marker "proof".
 // pytest fails if it selects no test.
 func pytestProofs() ([]proof, error) {
-	paths, err := filepath.Glob("python/tests/test_*.py")
+	paths, err := filepath.Glob(pythonTestDir + "test_*.py")
 	if err != nil {
 		return nil, err
 	}
@@ -41,20 +41,26 @@ func pytestProofs() ([]proof, error) {
 			continue
 		}
 		module := filepath.Base(path)
-		name := "pytest/" + strings.TrimSuffix(strings.TrimPrefix(module, "test_"), ".py")
+		name := "pytest/" + pythonTopic(path)
 		args := []string{"test", "-m", "proof", "tests/" + module}
 		if module == "test_redis_py_faults.py" {
 			args = append(args, "--numprocesses=6") // its many cases mostly wait for leases
 		}
-		p := script(name, "The long tests of "+path, ".ci/python", args...)
-		p.concurrent, p.ignores = true, testsExcept("python")
+		p := script(name, "The long tests of "+path, pythonTests(path), ".ci/python", args...)
+		p.concurrent = true
 		all = append(all, p)
 	}
 	return all, nil
 }
 
+// pythonTopic returns TOPIC for the path of a module test_TOPIC.py.
+func pythonTopic(path string) string {
+	return strings.TrimSuffix(strings.TrimPrefix(filepath.Base(path), "test_"), ".py")
+}
+
 func rehearsalProof() proof {
-	p := script("rehearsal", "A release in a scratch clone, and upgrades to it with go and pip", ".ci/rehearse")
-	p.concurrent, p.ignores = true, testsExcept()
+	in := distribution.and(installation).and(inputs{files: []string{".ci/rehearse", ".ci/release", ".ci/versions", ".gitignore"}})
+	p := script("rehearsal", "A release in a scratch clone, and upgrades to it with go and pip", in, ".ci/rehearse")
+	p.concurrent = true
 	return p
 }

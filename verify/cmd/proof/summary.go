@@ -20,24 +20,21 @@ type proof struct {
 	weight      int    // a random search's share of the time budget; other proofs run to completion
 	concurrent  bool   // it tolerates the load of other concurrent proofs
 	setFlag     string // selects its set in the command that reruns it
+	inputs      inputs // an edit to one of them outdates a recorded pass
 	run         func(ctx context.Context, budget time.Duration, seed uint64) outcome
-
-	// A recorded pass depends on every file, except for Markdown, the version and the sibling pins.
-	checksWholeTree bool                   // it depends on those too
-	ignores         func(path string) bool // if not nil, it reports further files that cannot affect it
 }
 
 // fixed returns a proof that consists of a fixed set of tests.
-func fixed(name, description string, run func(context.Context) outcome) proof {
+func fixed(name, description string, in inputs, run func(context.Context) outcome) proof {
 	return proof{
-		name: name, description: description, detects: "a test failure",
+		name: name, description: description, detects: "a test failure", inputs: in,
 		run: func(ctx context.Context, _ time.Duration, _ uint64) outcome { return run(ctx) },
 	}
 }
 
-// search returns a proof that runs for its share of the time budget. By default, it ignores test files.
-func search(name, description, detects string, weight int, run func(ctx context.Context, budget time.Duration, seed uint64) outcome) proof {
-	return proof{name: name, description: description, detects: detects, weight: weight, run: run, ignores: testsExcept()}
+// search returns a proof that runs for its share of the time budget.
+func search(name, description, detects string, weight int, in inputs, run func(ctx context.Context, budget time.Duration, seed uint64) outcome) proof {
+	return proof{name: name, description: description, detects: detects, weight: weight, inputs: in, run: run}
 }
 
 // outcome is the result of a proof.
