@@ -47,8 +47,7 @@ var (
 )
 
 // usedByTests lists what the tests of a Go package build or read in other directories, and what a
-// Python module builds.
-// TestInputsIncludeThePathsInTests reports a missing entry.
+// Python module builds. TestInputsIncludeThePathsInTests reports a missing entry.
 var usedByTests = map[string]inputs{
 	"cmd/redlatch/e2e": pythonPackage.and(inputs{
 		files: []string{"README.md", "docs/...", "examples/node/...", "fence/schema.sql", "packaging/..."},

@@ -190,7 +190,9 @@ func TestInputsIncludeThePathsInTests(t *testing.T) {
 		named[f] = namedPaths(f)
 	}
 	includes := func(files tree, name string) bool {
-		return slices.ContainsFunc(files, func(f *file) bool { return strings.HasPrefix(f.path+"/", name+"/") })
+		return slices.ContainsFunc(files, func(f *file) bool {
+			return strings.HasPrefix(f.path+"/", name+"/") && !isCommon(f) // a go.mod does not stand for its directory
+		})
 	}
 	for _, p := range parts {
 		own, _ := files.filesOf(p.inputs)
