@@ -259,3 +259,16 @@ if __name__ == "__main__":
         output = subprocess.check_output(args, cwd=tmp_path, input=url, text=True)
     holders, owner, pid = output.split()
     assert (holders, owner) == ("1", f"worker-{pid}")
+
+
+@pytest.mark.parametrize("namespace", ["prod  # billing", "shop-${STAGE}"])
+@pytest.mark.parametrize("is_argument", [False, True])
+def test_uninterpreted_namespace_is_reported_once(namespace, is_argument, caplog, monkeypatch):
+    if is_argument:
+        redlatch.configure(namespace=namespace)
+    else:
+        monkeypatch.setenv("REDLATCH_NAMESPACE", namespace)
+    redlatch.acquire("x").detach()  # the agent opens the lock directory again
+    assert caplog.text.count("seems to include a comment or an unexpanded variable") == 1
+    with redlatch.Client(namespace=namespace) as client:
+        assert client.who("x").holders
