@@ -273,3 +273,21 @@ func TestOnceRejectsInvalidArguments(t *testing.T) {
 		wantContains(t, p.err.String(), want)
 	}
 }
+
+func TestOnceHelpListsOneExitCodeForAPausedJob(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	start(t, store, "pause", "job", "--for", "1h", "--reason", "upgrade").want(0)
+	start(t, store, "once", "--slot", "1", "job", "true").want(0)
+	_, codes, _ := strings.Cut(start(t, "", "help", "once").want(0).out.String(), "Exit codes:\n")
+	codes, _, _ = strings.Cut(codes, "\n\n")
+	var listed []string
+	for line := range strings.Lines(codes) {
+		if strings.Contains(line, "paused") && !strings.Contains(line, "step") {
+			listed = append(listed, strings.Fields(line)[0])
+		}
+	}
+	if got := strings.Join(listed, " "); got != "0" {
+		t.Errorf("the help lists a paused job under %q, want 0", got)
+	}
+}
