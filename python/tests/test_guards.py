@@ -6,6 +6,7 @@ import pytest
 import redis
 
 import redlatch
+import redlatch.testing
 from support import LONG, command
 
 DEDUCT = "return redis.call('DECRBY', KEYS[1], ARGV[1])"
@@ -87,4 +88,14 @@ def test_killed_and_stale_buyers_sell_exactly_the_stock(server, name, start):
 
 def test_guard_requires_redis():
     with redlatch.lock("x") as held, pytest.raises(redlatch.LockError, match="Redis"):
+        held.guard("return 1")
+
+
+def test_guard_names_the_store_that_overrides_redis(redis_url):
+    redlatch.configure(redis_url)
+    with (
+        redlatch.testing.override("mem:"),
+        redlatch.lock("x") as held,
+        pytest.raises(redlatch.LockError, match=r"the store is mem:.*in a test, .* Redis server"),
+    ):
         held.guard("return 1")

@@ -32,7 +32,8 @@ func (r *guardRequest) start(ctx context.Context, s *session, c call) error {
 	case h.multi != nil:
 		return invalidf("a guard checks a single lock, but this hold has several")
 	case s.NewGuard == nil:
-		return errorf(codeUnsupported, "a guard requires a Redis store other than Redlock: use the lock's fence instead")
+		return errorf(codeUnsupported, "a guard requires a Redis store other than Redlock, but the store is %s: "+
+			"use the lock's fence instead, or in a test, override the store with a Redis server", s.Store)
 	}
 	args := make([]any, len(r.Args))
 	for i, arg := range r.Args {
