@@ -167,6 +167,20 @@ func TestDirectoryWritableByOthersIsRejected(t *testing.T) {
 	}
 }
 
+// With OthersMayWrite, root would create files that the directory's owner cannot open.
+func TestRootIsAdvisedToRunAsTheOwner(t *testing.T) {
+	base := t.TempDir()
+	must(t, os.Chmod(base, 0o700), os.Mkdir(base+"/service", 0o700), chown(t, base+"/service", otherUID, otherUID))
+	isRoot := os.Geteuid() == 0
+	for _, dir := range []string{base + "/service", base + "/service/locks"} {
+		_, err := New(dir, Options{})
+		denied(t, dir, err, "user 54321", "run as the owner")
+		if advised := strings.Contains(err.Error(), "others_may_write"); advised == isRoot {
+			t.Errorf("user %d: error = %q, want others_may_write for every user except root", os.Geteuid(), err)
+		}
+	}
+}
+
 // The Store must not follow, block on or write to anything but its own regular files.
 func TestIrregularFilesAreNotOpened(t *testing.T) {
 	kinds := []struct {
