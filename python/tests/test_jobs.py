@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import redlatch
+from golang import REPOSITORY
 from support import LONG, command, lose
 
 
@@ -175,3 +176,18 @@ def test_denied_result_is_logged_as_not_recorded(private_redis_url, caplog):
     with redlatch.Client(private_redis_url) as client, client.once("job", every=3600):
         pass
     assert "NOT RECORDED" in caplog.text
+
+
+@pytest.mark.parametrize("window", [{"slot": "v1"}, {"per": "month"}, {"schedule": "0 0 1 * *"}])
+def test_names_in_a_jobs_errors_are_documented(window):
+    def name_in(kind):
+        with pytest.raises(kind) as raised, redlatch.once("index", wait=0, **window):
+            pass
+        return raised.value.name
+
+    with redlatch.once("index", **window), ThreadPoolExecutor(1) as pool:
+        running = pool.submit(name_in, redlatch.LockHeld).result()
+    assert running.startswith("index@")
+    assert name_in(redlatch.AlreadyDone) == "index"
+    reference = (REPOSITORY / "docs/reference/python.md").read_text(encoding="utf-8")
+    assert "`NAME@PERIOD`" in reference.partition("#### LockError.name")[2].partition("\n#")[0]
