@@ -1,4 +1,4 @@
-package redlatch_test
+package repotest
 
 import (
 	"go/ast"
@@ -11,6 +11,7 @@ import (
 var unshipped = regexp.MustCompile(`^(bench|examples|verify|internal/testing)(/|$)`)
 
 func TestMixedConditionsHaveParentheses(t *testing.T) {
+	t.Chdir(repository)
 	for _, s := range readSources(t, ".") {
 		if s.isTest() || unshipped.MatchString(s.dir) {
 			continue

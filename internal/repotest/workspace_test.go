@@ -1,7 +1,6 @@
-package redlatch_test
+package repotest
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -11,16 +10,10 @@ import (
 // The go command downloads the go.mod of every required version, even of a workspace module, unless
 // some module replaces it. A warm module cache hides that, and a fresh clone then fails to build.
 func TestWorkspaceReplacesEverySibling(t *testing.T) {
-	read := func(file string) string {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
+	t.Chdir(repository)
 	var all string
-	for _, use := range regexp.MustCompile(`(?m)^\t(\.\S*)$`).FindAllStringSubmatch(read("go.work"), -1) {
-		all += read(filepath.Join(use[1], "go.mod"))
+	for _, use := range regexp.MustCompile(`(?m)^\t(\.\S*)$`).FindAllStringSubmatch(readFile(t, "go.work"), -1) {
+		all += readFile(t, filepath.Join(use[1], "go.mod"))
 	}
 	required := regexp.MustCompile(`(github\.com/redlatch/redlatch\S*) v\d`).FindAllStringSubmatch(all, -1)
 	if len(required) == 0 {

@@ -1,7 +1,6 @@
-package redlatch_test
+package repotest
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,13 +9,14 @@ import (
 // A comment in a statement would reach the server's logs and statistics. Only pgstore/sql is rendered
 // without its comments. A schema keeps them, because administrators read it and run it once.
 func TestEmbeddedStatementsHaveNoComments(t *testing.T) {
+	t.Chdir(repository)
 	for _, dir := range []string{"fence", "mysqlstore", "pgstore/pgurl", "cmd/redlatch/internal/checkup"} {
-		files := must(filepath.Glob(filepath.Join(dir, "*.sql")))
+		files, err := filepath.Glob(filepath.Join(dir, "*.sql"))
 		if len(files) == 0 {
-			t.Errorf("%s has no SQL files", dir)
+			t.Errorf("%s has no SQL files, error %v", dir, err)
 		}
 		for _, file := range files {
-			text := string(must(os.ReadFile(file)))
+			text := readFile(t, file)
 			hasComment := strings.Contains(text, "--") || strings.Contains(text, "/*")
 			if hasComment && !strings.HasSuffix(file, "schema.sql") {
 				t.Errorf("%s has a comment: move it to the variable that embeds the file", file)
