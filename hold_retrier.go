@@ -26,10 +26,6 @@ const (
 	// they are the least likely to have reached the store, and expire there if they did.
 	maxPending = 100_000
 
-	// withdrawalWait is how long a failed acquisition waits for its claim to be withdrawn, so that
-	// it leaves nothing in a healthy store when it returns.
-	withdrawalWait = 25 * time.Millisecond
-
 	// closeGrace is how long Close continues to retry while no call succeeds.
 	closeGrace = 2 * time.Second
 )

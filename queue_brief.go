@@ -1,0 +1,94 @@
+package redlatch
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// briefState is the part of a localQueue that serves waiters which give up.
+//
+// A waiter makes no call of its own, so it can give up on a lock that is free: its shared claim may
+// still be in flight, or may have missed a notification. A brief wait also ends before
+// any call times out, so only earlier responses tell a busy lock from an outage. See decisions/0048.
+type briefState struct {
+	gaveUp  lease.Instant // when a waiter last gave up
+	updated chan struct{} // if not nil, closed when the next call of a shared claim has ended
+}
+
+// waitsBriefly reports whether the request has little more time than a call to the store takes.
+func (r *request) waitsBriefly() bool {
+	limit := minCallTimeout
+	if r.l.features.CostlyJoins {
+		limit = quorumCallTime
+	}
+	end, hasDeadline := r.caller.Deadline()
+	return (r.o.MaxWait > 0 && r.o.MaxWait < limit) || (hasDeadline && time.Until(end) < limit)
+}
+
+// cannotAnswer reports whether a brief wait would end with an outdated response, or with none. It
+// then sends its own claim. Brief waits have a separate queue, which thus empties and starts afresh.
+func (q *localQueue) cannotAnswer() bool {
+	if q.contention == nil || len(q.claims) == 0 || q.heldLocally() {
+		return false
+	}
+	c := q.claims[0]
+	missedPoll := elapsed.Now().Sub(max(q.seenBusy, c.attempt.start)) > maxSilence
+	isLeaving := c.ending && q.waiters.Len() == 0
+	return c.failure != nil || missedPoll || isLeaving
+}
+
+// awaitFirstResponse extends a wait that MaxWait has ended, to at most minCallTimeout. Until the store
+// has queued a shared claim, the lock may be free.
+func (w *waiter) awaitFirstResponse() (result, error) {
+	updated := w.queue.pendingResponse()
+	if updated == nil {
+		return result{}, errMaxWait
+	}
+	ctx, cancel := context.WithTimeoutCause(w.caller, minCallTimeout-w.waited(), errMaxWait)
+	defer cancel()
+	return w.await(ctx, updated)
+}
+
+// pendingResponse returns a channel that the next update of a shared claim closes, or nil if the
+// store has already queued one.
+func (q *localQueue) pendingResponse() <-chan struct{} {
+	q.queues.mu.Lock()
+	defer q.queues.mu.Unlock()
+	if slices.ContainsFunc(q.claims, func(c *sharedClaim) bool { return !c.ending && c.last.State == lease.Waiting }) {
+		return nil
+	}
+	if q.updated == nil {
+		q.updated = make(chan struct{})
+	}
+	return q.updated
+}
+
+// endPendingResponse closes the channel of pendingResponse, if there is one.
+func (q *localQueue) endPendingResponse() {
+	if q.updated != nil {
+		close(q.updated)
+		q.updated = nil
+	}
+}
+
+// poll makes the shared claims query the store before w gives up, unless the result is already
+// known. If others have just given up and more follow, it polls only for a queue that has stalled.
+func (w *waiter) poll() {
+	q := w.queue
+	q.queues.mu.Lock()
+	defer q.queues.mu.Unlock()
+	inCrowd := elapsed.Now().Sub(q.gaveUp) < crowdPollInterval && w.element != q.waiters.Back()
+	stalled := elapsed.Now().Sub(q.seenBusy) > crowdPollInterval
+	if q.heldLocally() || (inCrowd && !stalled) {
+		return
+	}
+	for _, c := range q.claims {
+		if elapsed.Now().Sub(c.last.Asked) > minPollInterval {
+			c.attempt.pollNow()
+		}
+	}
+}
