@@ -38,7 +38,7 @@ func (q *localQueue) cannotAnswer() bool {
 	c := q.claims[0]
 	missedPoll := elapsed.Now().Sub(max(q.seenBusy, c.attempt.start)) > maxSilence
 	isLeaving := c.ending && q.waiters.Len() == 0
-	return c.failure != nil || missedPoll || isLeaving
+	return c.failure != nil || missedPoll || isLeaving // mutant: brief-silence
 }
 
 // awaitFirstResponse extends a wait that MaxWait has ended, to at most minCallTimeout. Until the store

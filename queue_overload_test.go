@@ -126,7 +126,6 @@ func (o overload) call(t *testing.T, l *redlatch.Locker) (served bool) {
 // The waits lie on both sides of the time of a first call. Neither their claims nor their polls may
 // cost a request for each caller.
 func TestOverloadedLockKeepsServing(t *testing.T) {
-	const ms = time.Millisecond
 	for _, wait := range []time.Duration{50 * ms, 99 * ms, 101 * ms, 200 * ms} {
 		for limit, o := range map[string]overload{
 			"MaxWait":  {processes: 8, callers: 200, options: redlatch.Options{MaxWait: wait}},

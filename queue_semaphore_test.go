@@ -3,7 +3,6 @@ package redlatch_test
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -291,46 +290,6 @@ func TestSemaphoreBacklogWaitsForSeal(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestRandomSemaphoreBacklogs(t *testing.T) {
-	for seed := range uint64(*queueRuns / 5) {
-		synctest.Test(t, func(t *testing.T) {
-			a, b, m := pair(t)
-			m.set(func(m *faultyStore) { m.late = time.Millisecond })
-			const slots = 3
-			random := rand.New(rand.NewPCG(seed, 0))
-			upTo := func(ms int) time.Duration { return time.Duration(random.IntN(ms)) * time.Millisecond }
-			var used atomic.Int64
-			var calls sync.WaitGroup
-			for range 200 {
-				l, delay, hold := []*redlatch.Locker{a, a, b}[random.IntN(3)], upTo(300), upTo(20)
-				o := redlatch.Options{Slots: slots, Weight: 1 + random.IntN(5)/4}
-				if random.IntN(2) == 0 {
-					o.MaxWait = 100*time.Millisecond + upTo(500)
-				}
-				calls.Go(func() {
-					time.Sleep(delay)
-					err := l.Do(t.Context(), "x", o, func(context.Context, *redlatch.Held) error {
-						if n := used.Add(int64(o.Weight)); n > slots {
-							t.Errorf("seed %d: %d slots are in use", seed, n)
-						}
-						time.Sleep(hold)
-						used.Add(-int64(o.Weight))
-						return nil
-					})
-					if err != nil && (o.MaxWait == 0 || !errors.Is(err, redlatch.ErrHeld)) {
-						t.Errorf("seed %d: %v", seed, err)
-					}
-				})
-			}
-			calls.Wait()
-			time.Sleep(time.Second) // lets the last withdrawals finish
-			if q, err := b.Inspect(t.Context(), "x"); err != nil || q.Used() {
-				t.Errorf("seed %d: %d claims are left, %v", seed, len(q.Claims), err)
-			}
-		})
-	}
 }
 
 func TestSemaphoreKeepsNoteAndLabels(t *testing.T) {

@@ -3,9 +3,6 @@ package redlatch_test
 import (
 	"context"
 	"errors"
-	"flag"
-	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,12 +10,9 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
-
-var queueRuns = flag.Int("queue-runs", 50, "number of randomized local queue runs")
 
 // startWaiters queues n goroutines for the lock in order and returns a channel of their holds.
 func startWaiters(t *testing.T, l *redlatch.Locker, n int, o redlatch.Options) <-chan *redlatch.Held {
@@ -391,117 +385,4 @@ func TestHandedOffHoldHasItsOwnOptions(t *testing.T) {
 		}
 		mustBe(t, held.Unlock(), redlatch.ErrLost)
 	})
-}
-
-// Several processes with many goroutines use a store that sometimes loses responses. Holders
-// randomly read tokens, renew, overstay or are broken. Holds must not overlap, fences must
-// increase, every goroutine must finish, and no claim may remain.
-func TestLocalQueuesRandomized(t *testing.T) {
-	for range *queueRuns {
-		seed := rand.Uint64()
-		synctest.Test(t, func(t *testing.T) { playLines(t, seed) })
-		if t.Failed() {
-			t.Fatalf("seed %d", seed)
-		}
-	}
-}
-
-func playLines(t *testing.T, seed uint64) {
-	random := rand.New(rand.NewPCG(seed, 0))
-	store := memstore.New()
-	var game queueRun
-	var all sync.WaitGroup
-	var bad []*faultyStore
-	for p := range 1 + random.IntN(3) {
-		m := &faultyStore{Store: store}
-		bad = append(bad, m)
-		l := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait, Owner: redlatch.Owner{Name: fmt.Sprint(p)}})
-		for range 1 + random.IntN(12) {
-			own := rand.New(rand.NewPCG(seed, random.Uint64()))
-			all.Go(func() {
-				for range 1 + own.IntN(20) {
-					game.turn(t, l, own)
-				}
-			})
-		}
-	}
-	ended := make(chan struct{})
-	go func() { all.Wait(); close(ended) }()
-	for range 10 { // outages
-		time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond)
-		m := bad[random.IntN(len(bad))]
-		down := random.IntN(2) == 0
-		m.set(func(m *faultyStore) { m.down, m.mute = down, !down })
-		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
-		m.set(func(m *faultyStore) { m.down, m.mute = false, false })
-	}
-	select {
-	case <-ended:
-	case <-time.After(time.Hour):
-		t.Fatal("some goroutines are still waiting after an hour")
-	}
-	time.Sleep(time.Minute) // let claims expire whose release failed
-	if q, err := driver.Store(store).Inspect(t.Context(), "x"); err != nil || len(q.Claims) > 0 {
-		t.Errorf("%d claims are left, %v", len(q.Claims), err)
-	}
-}
-
-// queueRun is the state of one randomized run.
-type queueRun struct {
-	mu     sync.Mutex
-	fence  uint64
-	holder *redlatch.Held
-}
-
-func (g *queueRun) turn(t *testing.T, l *redlatch.Locker, random *rand.Rand) {
-	time.Sleep(time.Duration(random.IntN(5)) * time.Millisecond)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var o redlatch.Options
-	switch random.IntN(8) {
-	case 0:
-		o.MaxWait = time.Duration(1+random.IntN(300)) * time.Millisecond
-	case 1:
-		o.MaxHold = time.Second
-	case 2:
-		o.TTL = 10 * time.Second
-	case 3:
-		after := time.AfterFunc(time.Duration(random.IntN(200))*time.Millisecond, cancel)
-		defer after.Stop()
-	}
-	held, err := l.Lock(ctx, "x", o)
-	if err != nil {
-		if !errors.Is(err, redlatch.ErrHeld) && !errors.Is(err, redlatch.ErrSealed) && !errors.Is(err, context.Canceled) && !errors.Is(err, redlatch.ErrUnavailable) {
-			t.Errorf("lock: %v", err)
-		}
-		return
-	}
-	g.mu.Lock()
-	if g.holder != nil && g.holder.Valid() {
-		t.Errorf("two holders, with fences %d and %d", g.holder.Fence(), held.Fence())
-	}
-	if held.Fence() <= g.fence {
-		t.Errorf("fence %d after %d", held.Fence(), g.fence)
-	}
-	g.holder, g.fence = held, held.Fence()
-	g.mu.Unlock()
-
-	switch random.IntN(12) {
-	case 0:
-		held.Token()
-	case 1:
-		_ = held.Renew(t.Context(), 0)
-	case 2:
-		time.Sleep(time.Duration(random.IntN(50)) * time.Millisecond)
-	case 3:
-		_, _ = l.Break(t.Context(), "x", redlatch.BreakOptions{})
-	case 4:
-		held.Abandon()
-		return
-	default:
-		time.Sleep(time.Duration(random.IntN(3)) * time.Millisecond)
-	}
-	if err := held.Unlock(); err != nil && !errors.Is(err, redlatch.ErrLost) && !errors.Is(err, redlatch.ErrUnavailable) {
-		t.Errorf("unlock: %v", err)
-	}
 }

@@ -13,7 +13,7 @@ func TestHazardsMatchMutants(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	uncited := slices.Concat(hazardMutants, sqlMutants, burstMutants)
+	uncited := slices.Concat(hazardMutants, sqlMutants, burstMutants, queueMutants)
 	for _, cited := range regexp.MustCompile("`-only '([^']+)'`").FindAllStringSubmatch(string(text), -1) {
 		pattern, err := regexp.Compile(cited[1])
 		if err != nil {

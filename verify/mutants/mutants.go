@@ -27,7 +27,7 @@ type Mutant struct {
 
 // All returns every mutant.
 func All() []Mutant {
-	return slices.Concat(invariantMutants, hazardMutants, sqlMutants, burstMutants)
+	return slices.Concat(invariantMutants, hazardMutants, sqlMutants, burstMutants, queueMutants)
 }
 
 // Tree is the source tree that contains the marks.
