@@ -3,7 +3,7 @@ module github.com/redlatch/redlatch/redisstore
 go 1.26.0
 
 require (
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redlatch/redlatch v0.0.0-20270101113855-8f165538e618
 )
 
