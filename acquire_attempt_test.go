@@ -318,7 +318,7 @@ func TestWaiterThatLostItsPlaceKeepsTheNextOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		mustLock(t, b, "x", redlatch.Options{})
-		startLock(t.Context(), a, redlatch.Options{TTL: ttl})
+		startLock(t.Context(), a, redlatch.Options{TTL: ttl, Confirm: true}) // so that it gets no ticket by its age
 		time.Sleep(ms)
 		must(m.Leave(t.Context(), "x", must(b.Inspect(t.Context(), "x")).Claims[1].ID, 0, lease.Seal{}))
 		time.Sleep(3 * ttl)

@@ -29,8 +29,8 @@ func (r *request) waitsBriefly() bool {
 	return (r.o.MaxWait > 0 && r.o.MaxWait < limit) || (hasDeadline && time.Until(end) < limit)
 }
 
-// cannotAnswer reports whether a brief wait would end with an outdated response, or with none. It
-// then sends its own claim. Brief waits have a separate queue, which thus empties and starts afresh.
+// cannotAnswer reports whether a brief wait would end with an outdated response, or with none. Such
+// a request sends its own claim. Brief waits have a separate queue, which thus empties and starts afresh.
 func (q *localQueue) cannotAnswer() bool {
 	if q.contention == nil || len(q.claims) == 0 || q.heldLocally() {
 		return false
@@ -65,14 +65,6 @@ func (q *localQueue) pendingResponse() <-chan struct{} {
 		q.updated = make(chan struct{})
 	}
 	return q.updated
-}
-
-// endPendingResponse closes the channel of pendingResponse, if there is one.
-func (q *localQueue) endPendingResponse() {
-	if q.updated != nil {
-		close(q.updated)
-		q.updated = nil
-	}
 }
 
 // poll makes the shared claims query the store before w gives up, unless the result is already

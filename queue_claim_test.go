@@ -245,3 +245,21 @@ func TestLastReleaseWaitsForAClaimThatIsLeaving(t *testing.T) {
 		mustBeIdle(t, b, "x")
 	})
 }
+
+func TestFailureOfOneOfTwoSharedClaimsFailsOneWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, o := memstore.New(), redlatch.Options{Slots: 1}
+		mustLock(t, locker(t, store, redlatch.Config{}), "x", o)
+		l := locker(t, onJoin(store, func(_ context.Context, n int64, send func() error) error {
+			if n == window+2 {
+				return errDown
+			}
+			return send()
+		}), redlatch.Config{})
+		startFailing(t.Context(), l, window, o)
+		first, second := startLock(t.Context(), l, o), startLock(t.Context(), l, o)
+		if failed := len(first) + len(second); failed != 1 {
+			t.Errorf("%d waiters failed", failed)
+		}
+	})
+}

@@ -189,3 +189,22 @@ func TestLocalWaitersCountThoseAhead(t *testing.T) {
 		}
 	})
 }
+
+func TestObserverThatPanicsAfterAGrantFreesTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var held *redlatch.Held
+		l := locker(t, memstore.New(), redlatch.Config{Observer: redlatch.Observer{Waiting: func(redlatch.Event) {
+			mustUnlock(t, held)
+			synctest.Wait() // until the waiter has been served
+			panic("the observer failed")
+		}}})
+		held = mustLock(t, l, "x", redlatch.Options{})
+		defer func() {
+			if recover() == nil {
+				t.Error("the panic did not reach the caller")
+			}
+			mustBeIdle(t, l, "x")
+		}()
+		mustLock(t, l, "x", redlatch.Options{})
+	})
+}
