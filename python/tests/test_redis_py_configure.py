@@ -172,6 +172,28 @@ def test_own_authorities_add_to_those_of_the_system(serve, pem, tmp_path, monkey
         redlatch.who("job")
 
 
+@pytest.mark.parametrize("module", MODULES)
+def test_system_roots_alone_identify_no_server(serve, tmp_path, monkeypatch, module):
+    public = secured.certificate(tmp_path / "public", "DNS:localhost")
+    monkeypatch.setenv("SSL_CERT_FILE", f"{public}.crt")
+    port = serve(secured.server(public))
+    login = {"password": PASSWORD, "ssl_certfile": public}
+
+    def inspect_through(client):
+        with redlatch.Client(client) as locks:
+            locks.who("job")
+
+    for create in [
+        lambda host, **tls: module.Redis(host=host, port=port, ssl=True, **login, **tls),
+        lambda host, **tls: module.from_url(f"rediss://{host}:{port}", **login, **tls),
+    ]:
+        with pytest.raises(redlatch.LockError, match="x509"):
+            inspect_through(create(HOST))
+        inspect_through(create("localhost"))
+        inspect_through(create(HOST, ssl_ca_certs=public, ssl_check_hostname=False))
+    inspect_through(create(HOST, ssl_check_hostname=False))
+
+
 def test_untidy_settings_that_redis_py_accepts(serve):
     port = serve('port {port}\nrequirepass 123\nuser 7 on ">caf\\xe9" ~* &* +@all')
     redis.Redis(HOST, port, password=123).execute_command("ACL SETUSER open on nopass ~* &* +@all")

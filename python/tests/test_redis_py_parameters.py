@@ -98,6 +98,7 @@ BASE = {
     "encoding": "ascii",
     "encoding_errors": "ignore",
     "ssl": True,
+    "ssl_ca_certs": "base.pem",
     "ssl_certfile": "client.pem",
     "ssl_check_hostname": False,
 }
@@ -170,9 +171,19 @@ def test_unknown_tls_parameter_is_refused(module):
         redlatch.Client(client_with(module, "ssl_pinned_key", "key"))
 
 
-def test_hostname_is_checked_as_by_default_in_the_library(module):
-    client = client_with(module, "db", 0)
-    assert address(client).tls.skip_hostname != module.SSLConnection().check_hostname
+def test_hostname_is_checked_as_by_default_in_the_library_if_there_is_an_authority(module):
+    for name in "ssl_ca_certs", "ssl_ca_data":
+        client = client_with(module, name, "ca")
+        assert address(client).tls.skip_hostname != module.SSLConnection().check_hostname
+
+
+def test_hostname_is_checked_without_an_authority_unless_that_is_surely_turned_off(module):
+    assert not address(client_with(module, "db", 0)).tls.skip_hostname
+    assert not address(module.Redis(ssl=True)).tls.skip_hostname
+    assert address(client_with(module, "ssl_check_hostname", False)).tls.skip_hostname
+    differs_from_default = module.SSLConnection().check_hostname
+    client = module.Redis(ssl=True, ssl_check_hostname=False)
+    assert address(client).tls.skip_hostname == differs_from_default
 
 
 def test_default_of_the_library_is_not_inspected_for_each_client(module, monkeypatch):
