@@ -14,7 +14,8 @@ var Topics = []Topic{
 
   redis://[user:password@]host[:6379][/db]     a Redis server; also valkey://
   rediss://[user:password@]host[:6379][/db]    the same with TLS; also valkeys://
-  redis+unix:///run/redis.sock[?db=0]          a socket; also unix://, redis-socket://
+  redis+unix:///run/redis.sock[?db=0]          a socket; also unix://, redis-socket://,
+                                               redis+socket://
   redis+sentinel://s1[:26379],s2/SERVICE[/db]  the master that these Sentinels monitor;
                                                also redis-sentinel:, valkey+sentinel:;
                                                TLS: rediss+sentinel:, valkeys+sentinel:
