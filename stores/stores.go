@@ -23,6 +23,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -77,9 +78,16 @@ type Store struct {
 // credential file, [redlatch.ErrDenied] for a rejected etcd login, and [redlatch.ErrUnavailable] for
 // an unusable directory. If ctx ends, Open returns its error. Errors never contain the password.
 func Open(ctx context.Context, url string, o Options) (*Store, error) {
-	url, _, err := storeurl.Expand(url)
+	url, variables, err := storeurl.Expand(url)
 	if err != nil {
 		return nil, opener.InvalidURL(err)
+	}
+	if len(variables) > 0 && input.Uninterpreted.MatchString(storeurl.Bare(url)) {
+		warn := o.OnWarning
+		if warn == nil {
+			warn = func(message string) { slog.Warn("redlatch: " + message) }
+		}
+		warn("the store URL from the environment seems to include a comment or an unexpanded variable, and may select the wrong locks")
 	}
 	var store *Store
 	if open := registeredFor(input.Value(url)); open != nil {
