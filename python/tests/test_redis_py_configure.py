@@ -183,15 +183,15 @@ def test_system_roots_alone_identify_no_server(serve, tmp_path, monkeypatch, mod
         with redlatch.Client(client) as locks:
             locks.who("job")
 
-    for create in [
-        lambda host, **tls: module.Redis(host=host, port=port, ssl=True, **login, **tls),
-        lambda host, **tls: module.from_url(f"rediss://{host}:{port}", **login, **tls),
-    ]:
-        with pytest.raises(redlatch.LockError, match="x509"):
-            inspect_through(create(HOST))
-        inspect_through(create("localhost"))
-        inspect_through(create(HOST, ssl_ca_certs=public, ssl_check_hostname=False))
+    def create(host, **tls):
+        return module.from_url(f"rediss://{host}:{port}", **login, **tls)
+
+    with pytest.raises(redlatch.LockError, match="x509"):
+        inspect_through(create(HOST))
+    inspect_through(create("localhost"))
+    inspect_through(create(HOST, ssl_ca_certs=public, ssl_check_hostname=False))
     inspect_through(create(HOST, ssl_check_hostname=False))
+    inspect_through(module.Redis(HOST, port, ssl=True, ssl_check_hostname=False, **login))
 
 
 def test_untidy_settings_that_redis_py_accepts(serve):

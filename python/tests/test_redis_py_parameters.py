@@ -177,13 +177,20 @@ def test_hostname_is_checked_as_by_default_in_the_library_if_there_is_an_authori
         assert address(client).tls.skip_hostname != module.SSLConnection().check_hostname
 
 
-def test_hostname_is_checked_without_an_authority_unless_that_is_surely_turned_off(module):
+def test_hostname_is_checked_without_an_authority_unless_that_is_turned_off(module):
     assert not address(client_with(module, "db", 0)).tls.skip_hostname
-    assert not address(module.Redis(ssl=True)).tls.skip_hostname
     assert address(client_with(module, "ssl_check_hostname", False)).tls.skip_hostname
-    differs_from_default = module.SSLConnection().check_hostname
-    client = module.Redis(ssl=True, ssl_check_hostname=False)
-    assert address(client).tls.skip_hostname == differs_from_default
+
+
+@pytest.mark.parametrize("tls", [{}, {"ssl_check_hostname": False}, {"ssl_check_hostname": True}])
+def test_constructor_that_may_skip_the_hostname_by_default_causes_a_warning(
+    module, tls, monkeypatch, caplog
+):
+    monkeypatch.setattr("redlatch._log._logged", {})
+    checks_by_default = module.SSLConnection().check_hostname
+    skips = not tls.get("ssl_check_hostname", checks_by_default)
+    assert address(module.Redis(ssl=True, **tls)).tls.skip_hostname == skips
+    assert ("ssl_check_hostname" in caplog.text) == (skips and not checks_by_default)
 
 
 def test_default_of_the_library_is_not_inspected_for_each_client(module, monkeypatch):
