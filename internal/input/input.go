@@ -15,7 +15,7 @@ const mark = "\ufeff" // a byte-order mark
 
 // Uninterpreted matches a comment, or a variable such as ${NAME}, $(NAME) or $NAME. A shell removes
 // or replaces such text, but systemd's EnvironmentFile and docker run --env-file keep it.
-var Uninterpreted = regexp.MustCompile(`\s#|^#\s|\$[{(]|\B\$[A-Z_]`)
+var Uninterpreted = regexp.MustCompile(`\s#|^#\s|\$[{(]|(\B|_)\$[A-Z_]`)
 
 // Value trims white space, byte-order marks and one pair of quotes from s.
 func Value(s string) string {

@@ -16,7 +16,8 @@
 // lock table. Only search_path always replaces a table that is already on the role's search path.
 //
 // The parameters tls_ca, tls_cert and sslaccept=strict raise sslmode to verify-full, unless it is
-// disable or verify-ca. The parameters ssl=true and skip_verify=true raise it to at least require.
+// disable or verify-ca. The parameters ssl=true and skip_verify=true raise it to at least require,
+// and then replace PGSSLMODE.
 // Without a CA file, verify-ca uses the system's roots and also verifies the host name.
 //
 // If the URL has several hosts, standbys are skipped, and only the first host is looked up in

@@ -25,6 +25,8 @@ func TestUninterpretedSettingIsReportedOnce(t *testing.T) {
 		{variable: "REDLATCH_NAMESPACE=shop-${STAGE}", reported: "REDLATCH_NAMESPACE"},
 		{variable: "REDLATCH_NAMESPACE=shop-$STAGE", reported: "REDLATCH_NAMESPACE"},
 		{variable: "REDLATCH_NAMESPACE=$(stage)", reported: "REDLATCH_NAMESPACE"},
+		{variable: "REDLATCH_NAMESPACE=shop_$STAGE", reported: "REDLATCH_NAMESPACE"},
+		{variable: "PGOPTIONS=-c search_path=${SCHEMA},public", reported: "PGOPTIONS"},
 		{variable: "REDLATCH_KEY_TEMPLATE=app:{name} # as in Rails", reported: "REDLATCH_KEY_TEMPLATE"},
 		{variable: "REDLATCH_URL=file:" + dir + "/${APP}", reported: "REDLATCH_URL"},
 		{variable: "REDLATCH_URL=" + redis + "${APP}", reported: "REDLATCH_URL"},
