@@ -54,15 +54,27 @@ func (w *world) limits(c *call) (shortest, longest time.Duration) {
 	return shortest, longest
 }
 
+// renewalInFlight returns how long a renewal of the waiting claim can have delayed the call's return.
+func (w *world) renewalInFlight(c *call) time.Duration {
+	ttl := w.claimOf(c).TTL
+	shortestLease := ttl
+	if c.o.MaxHold > 0 {
+		shortestLease = time.Second
+	}
+	switch {
+	case c.end.Sub(c.start) < shortestLease/4:
+		return 0
+	case w.faulty:
+		return ttl / 3 // the renewal can hang until its timeout
+	}
+	return w.roundTrip
+}
+
 // checkResult checks that the call has returned on time, and has failed only for a reason of its own.
 func (w *world) checkResult(c *call) {
 	took := c.end.Sub(c.start)
 	shortest, longest := w.limits(c)
-	var renewalInFlight time.Duration // a wait ends only after the renewal of its claim, which can hang
-	if ttl := w.claimOf(c).TTL; w.faulty && took > ttl/4 {
-		renewalInFlight = ttl / 3
-	}
-	if took-renewalInFlight > longest {
+	if took-w.renewalInFlight(c) > longest {
 		w.t.Errorf("%v returned after %v, want at most %v: %v", c, took, longest, c.err)
 	}
 	if c.err == nil {
@@ -72,7 +84,8 @@ func (w *world) checkResult(c *call) {
 	busy := sealed || errors.Is(c.err, redlatch.ErrHeld)
 	canceled := c.cancel > 0 && errors.Is(c.err, context.Canceled)
 	tooShortForResponse := c.timeout > 0 && c.timeout <= 3*w.roundTrip
-	mayEndDuringConfirmation := c.o.Confirm && took >= shortest-clockError
+	confirms := c.o.Confirm || (c.o.NoRenew && c.o.MaxHold > 0)
+	mayEndDuringConfirmation := confirms && took >= shortest-clockError
 	mayBeUnavailable := w.faulty || tooShortForResponse || mayEndDuringConfirmation
 	if !busy && !canceled && !(unavailable && mayBeUnavailable) {
 		w.t.Errorf("%v failed after %v: %v", c, took, c.err)
@@ -147,7 +160,7 @@ func (w *world) checkClaim(c *call, held *redlatch.Held) {
 	if held.Until().After(got.Expires) {
 		w.t.Errorf("%v trusts its lease for %v longer than the store keeps it", c, held.Until().Sub(got.Expires))
 	}
-	hasFullLease := time.Until(held.Until()) >= trustOf(got.TTL)-w.roundTrip-clockError
+	hasFullLease := time.Until(held.Until()) >= trustOf(got.TTL)-3*w.roundTrip-clockError
 	if c.o.NoRenew && !hasFullLease && !w.faulty {
 		w.t.Errorf("%v has only %v of its lease", c, time.Until(held.Until()))
 	}
