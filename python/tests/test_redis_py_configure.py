@@ -191,7 +191,7 @@ def test_system_roots_alone_identify_no_server(serve, tmp_path, monkeypatch, mod
     inspect_through(create("localhost"))
     inspect_through(create(HOST, ssl_ca_certs=public, ssl_check_hostname=False))
     inspect_through(create(HOST, ssl_check_hostname=False))
-    inspect_through(module.Redis(HOST, port, ssl=True, ssl_check_hostname=False, **login))
+    inspect_through(module.Redis(host=HOST, port=port, ssl=True, ssl_check_hostname=False, **login))
 
 
 def test_untidy_settings_that_redis_py_accepts(serve):
