@@ -26,7 +26,7 @@ var (
 
 // Several processes with many goroutines want one lock. The seed selects the store, the network and
 // what the callers do; property_check_test.go has the promises. The scheduler still orders
-// simultaneous events, so a failure may need -count to recur.
+// simultaneous calls, and so decides which of them meets a fault. A failure may need -count to recur.
 func TestLockersKeepTheirPromises(t *testing.T) { playSeeds(t, *firstSeed, *seedCount) }
 
 func playSeeds(t *testing.T, first, count uint64) {
@@ -317,6 +317,10 @@ func (w *world) release(c *call, held *redlatch.Held) {
 		if minimum := c.end.Add(c.o.HoldAtLeast); minimum.After(c.sealedUntil) {
 			c.sealedUntil = minimum
 		}
+	}
+	// A repeated release cannot tell a seal that is about to expire from one that a break prevented.
+	if w.faulty && time.Until(c.sealedUntil) <= 100*ms {
+		c.sealedUntil = time.Time{}
 	}
 	w.checkRelease(c, held, valid, err)
 }
