@@ -124,6 +124,8 @@ func TestEditRepeatsOnlyThePartsThatItCanAffect(t *testing.T) {
 func TestEditToAStoreRepeatsThePartsThatImportIt(t *testing.T) {
 	parts, files := readRepository(t)
 	for _, tc := range []struct{ file, repeats, keeps string }{
+		{"ruff.toml", "ci/lint", "games mixed/files windows rehearsal mutants"},
+		{".ci/run", "ci/cross rehearsal", "games windows"},
 		{"lease/time.go", "games mixed/files windows rehearsal etcd/v3.5 newest/postgresql mutants", ""},
 		{"pgstore/statements.go", "newest/postgresql mixed/postgres race windows rehearsal", "etcd/v3.5 games tests/zkstore"},
 		{"redisstore/internal/protocol/scripts/join.lua", "duel newest/valkey-server pytest/mutex", "etcd/v3.5 newest/postgresql"},

@@ -59,7 +59,7 @@ func pythonTopic(path string) string {
 }
 
 func rehearsalProof() proof {
-	in := distribution.and(installation).and(inputs{files: []string{".ci/rehearse", ".ci/release", ".ci/versions", ".gitignore"}})
+	in := distribution.and(installation).and(inputs{files: []string{".ci/rehearse", ".ci/release", ".ci/run", ".ci/versions", ".gitignore"}})
 	p := script("rehearsal", "A release in a scratch clone, and upgrades to it with go and pip", in, ".ci/rehearse")
 	p.concurrent = true
 	return p
