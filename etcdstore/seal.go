@@ -6,18 +6,15 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	stored "github.com/redlatch/redlatch/internal/record"
 	"github.com/redlatch/redlatch/lease"
 )
 
-// sealRecord is the value of a seal key or a break notice. Text that need not be UTF-8 is stored as
-// bytes.
+// sealRecord is the value of a seal key or a break notice.
 type sealRecord struct {
-	Until  int64  `json:"until"` // Unix microseconds, by the writer's clock
-	Value  []byte `json:"value,omitempty"`
-	Victim string `json:"victim,omitempty"`
-	By     []byte `json:"by,omitempty"`
-	Reason []byte `json:"reason,omitempty"`
-	Held   uint64 `json:"held,omitempty"` // claims up to this ticket were granted before the seal
+	stored.Seal // Until is in Unix microseconds, by the writer's clock
+
+	Held uint64 `json:"held,omitempty"` // claims up to this ticket were granted before the seal
 
 	// Older releases neither write nor read these fields.
 	For     time.Duration `json:"for,omitempty"`     // counted from the grant of the key's lease
@@ -27,12 +24,10 @@ type sealRecord struct {
 }
 
 func newSealRecord(s lease.Seal, now time.Time) sealRecord {
-	return sealRecord{Until: now.Add(s.For).UnixMicro(), For: s.For, Value: []byte(s.Value), Victim: s.Victim, By: []byte(s.By), Reason: []byte(s.Reason)}
+	return sealRecord{Seal: *stored.SealOf(s, now.Add(s.For).UnixMicro()), For: s.For}
 }
 
-func (r sealRecord) toSeal(left time.Duration) lease.Seal {
-	return lease.Seal{For: left, Value: string(r.Value), Victim: r.Victim, By: string(r.By), Reason: string(r.Reason)}
-}
+func (r sealRecord) toSeal(left time.Duration) lease.Seal { return r.Seal.Seal(left) }
 
 // protectsHolder reports whether mutual exclusion depends on the seal.
 func (r sealRecord) protectsHolder() bool {

@@ -33,16 +33,9 @@ func (u *URL) ensemble(rest string) error {
 	if err != nil {
 		return err
 	}
-	for host := range strings.SplitSeq(authority, ",") {
-		if err := u.address(host, services[u.Kind].port); err != nil {
-			return err
-		}
-		if slices.Contains(u.Hosts, u.Addr) {
-			return errors.New("a host is listed twice")
-		}
-		u.Hosts = append(u.Hosts, u.Addr)
+	if err := u.setHosts(strings.Split(authority, ","), services[u.Kind].port); err != nil {
+		return err
 	}
-	u.Addr = strings.Join(u.Hosts, ",")
 	u.Root, err = url.PathUnescape(strings.TrimSuffix(path, "/"))
 	if err != nil || input.Control(u.Root) {
 		return errors.New("the path is not percent-encoded properly")

@@ -37,6 +37,10 @@ func (a *App) QueryWith(cfg redlatch.Config, timeout time.Duration, f LockerFunc
 // WithLocker opens the store, calls f and adds the store's name to any error. The context has no
 // deadline; the Locker and package inventory apply their own timeouts.
 func (a *App) WithLocker(cfg redlatch.Config, f LockerFunc) error {
+	return a.withStore(cfg, func(locks *redlatch.Locker, store *Store) error { return f(context.Background(), locks, store.Name) })
+}
+
+func (a *App) withStore(cfg redlatch.Config, f func(*redlatch.Locker, *Store) error) error {
 	store, err := a.Open()
 	if err != nil {
 		return err
@@ -46,7 +50,30 @@ func (a *App) WithLocker(cfg redlatch.Config, f LockerFunc) error {
 	if err != nil {
 		return err
 	}
-	return a.StoreError(f(context.Background(), locks, store.Name), store.Name)
+	return a.StoreError(f(locks, store), store.Name)
+}
+
+// WithName is WithLocker for a command about one lock or job. It first calls RejectPattern.
+func (a *App) WithName(name string, cfg redlatch.Config, f LockerFunc) error {
+	return a.WithLocker(cfg, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		if err := a.RejectPattern(ctx, locks, name); err != nil {
+			return err
+		}
+		return f(ctx, locks, store)
+	})
+}
+
+// WithDetachedLocker is like WithLocker, for locks that outlive this process.
+func (a *App) WithDetachedLocker(cfg redlatch.Config, f func(locks *redlatch.Locker, store *Store) error) error {
+	a.Detached, cfg.KeepOnClose = true, true
+	return a.withStore(cfg, func(locks *redlatch.Locker, store *Store) error {
+		defer func() {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			_ = locks.Close(ctx) // remaining claims expire
+		}()
+		return f(locks, store)
+	})
 }
 
 // StoreError adds the store's name and a specific hint to an unavailable or denied error.

@@ -3,7 +3,6 @@
 package lockcmd
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"strconv"
@@ -121,7 +120,7 @@ func runAcquire(a *app.App, name string, o *acquireOptions) error {
 			return err
 		}
 	}
-	return withDetachedLocker(a, redlatch.Config{Owner: o.holder()}, func(locks *redlatch.Locker, store *app.Store) error {
+	return a.WithDetachedLocker(redlatch.Config{Owner: o.holder()}, func(locks *redlatch.Locker, store *app.Store) error {
 		o.useStoreTTL(store)
 		if err := o.Sharing.Check(locks.Features(), store.Name); err != nil {
 			return err
@@ -183,27 +182,6 @@ func (o *acquireOptions) withConflictCode(err error) error {
 		f.Code = o.conflictCode
 	}
 	return f
-}
-
-// withDetachedLocker opens the store for locks that outlive this process.
-func withDetachedLocker(a *app.App, cfg redlatch.Config, f func(locks *redlatch.Locker, store *app.Store) error) error {
-	a.Detached = true
-	store, err := a.Open()
-	if err != nil {
-		return err
-	}
-	defer store.Shutdown()
-	cfg.KeepOnClose = true
-	locks, err := store.Locker(cfg)
-	if err != nil {
-		return err
-	}
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		defer cancel()
-		_ = locks.Close(ctx) // remaining claims expire
-	}()
-	return a.StoreError(f(locks, store), store.Name)
 }
 
 // acquireLock acquires the lock, waiting as the flags allow.

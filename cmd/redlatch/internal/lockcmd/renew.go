@@ -57,7 +57,7 @@ func renew(a *app.App, args []string, o *acquireOptions) error {
 	for _, warning := range o.warnings {
 		a.Warnf("%s", warning)
 	}
-	return withDetachedLocker(a, redlatch.Config{}, func(locks *redlatch.Locker, store *app.Store) error {
+	return a.WithDetachedLocker(redlatch.Config{}, func(locks *redlatch.Locker, store *app.Store) error {
 		o.useStoreTTL(store)
 		ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
 		defer cancel()
