@@ -1,9 +1,9 @@
 package redlatch
 
 import (
+	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
@@ -17,28 +17,6 @@ import (
 type briefState struct {
 	gaveUp  lease.Instant // when a waiter last gave up
 	updated chan struct{} // if not nil, closed when the next call of a shared claim has ended
-}
-
-// waitsBriefly reports whether the request has little more time than a call to the store takes.
-func (r *request) waitsBriefly() bool {
-	limit := minCallTimeout
-	if r.l.features.CostlyJoins {
-		limit = quorumCallTime
-	}
-	end, hasDeadline := r.caller.Deadline()
-	return (r.o.MaxWait > 0 && r.o.MaxWait < limit) || (hasDeadline && time.Until(end) < limit)
-}
-
-// cannotAnswer reports whether a brief wait would end with an outdated response, or with none. Such
-// a request sends its own claim. Brief waits have a separate queue, which thus empties and starts afresh.
-func (q *localQueue) cannotAnswer() bool {
-	if q.contention == nil || len(q.claims) == 0 || q.heldLocally() {
-		return false
-	}
-	c := q.claims[0]
-	missedPoll := elapsed.Now().Sub(max(q.seenBusy, c.attempt.start)) > maxSilence
-	isLeaving := c.ending && q.waiters.Len() == 0
-	return c.failure != nil || missedPoll || isLeaving // mutant: brief-silence
 }
 
 // awaitFirstResponse extends a wait that MaxWait has ended, to at most minCallTimeout. Until the store
@@ -58,7 +36,7 @@ func (w *waiter) awaitFirstResponse() (result, error) {
 func (q *localQueue) pendingResponse() <-chan struct{} {
 	q.queues.mu.Lock()
 	defer q.queues.mu.Unlock()
-	if slices.ContainsFunc(q.claims, func(c *sharedClaim) bool { return !c.ending && c.last.State == lease.Waiting }) {
+	if slices.ContainsFunc(q.claims, func(c *sharedClaim) bool { return !c.ending && c.last.State != lease.Gone }) {
 		return nil
 	}
 	if q.updated == nil {
@@ -80,6 +58,7 @@ func (w *waiter) poll() {
 	}
 	for _, c := range q.claims {
 		if elapsed.Now().Sub(c.last.Asked) > minPollInterval {
+			c.polled = cmp.Or(c.polled, elapsed.Now())
 			c.attempt.pollNow()
 		}
 	}

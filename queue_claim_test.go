@@ -79,7 +79,7 @@ func TestRequestsThatShareNoClaim(t *testing.T) {
 func TestOnlyRequestsWithEqualTermsShareAClaim(t *testing.T) {
 	for name, o := range map[string]redlatch.Options{
 		"TTL": {TTL: time.Hour}, "StopMargin": {StopMargin: time.Second}, "RetryFor": {RetryFor: time.Second},
-		"Note": {Note: "mine"}, "a brief wait": {MaxWait: 50 * ms},
+		"Note": {Note: "mine"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

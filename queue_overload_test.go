@@ -316,7 +316,7 @@ func TestBriefWaitsNoticeAnOutageAndItsEnd(t *testing.T) {
 				time.AfterFunc(100*time.Millisecond, func() { m.set(fault) })
 				time.AfterFunc(2*time.Second, func() { m.set(func(m *faultyStore) { m.down, m.hung = false, false }) })
 				o := redlatch.Options{MaxWait: 90 * time.Millisecond, RetryFor: time.Minute}
-				errs := lockSteadily(nofallback.WhileHeld(t.Context()), a, o, 3500*time.Millisecond)
+				errs := lockSteadily(nofallback.WhileHeld(t.Context()), a, o, lease.CallTimeout+time.Second) // a call can hang
 				for _, err := range errs[120:185] {
 					mustBe(t, err, redlatch.ErrUnavailable)
 				}

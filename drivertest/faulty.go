@@ -84,7 +84,7 @@ func (f *Faulty) Join(ctx context.Context, name string, c lease.Claim) (lease.St
 		f.inDoubt(c.ID, true)
 		return lease.Standing{}, fault
 	}
-	st.Once = false
+	st.Once, st.NoEffect = false, false
 	return st, err
 }
 

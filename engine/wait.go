@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	// pollStep is the shortest expected time for a waiter to acquire and release the lock.
+	// pollStep is the shortest expected time for a waiter to acquire and release the lock. It is also
+	// the interval of the first waiter.
 	pollStep = 2 * time.Millisecond
-
-	// minPollSteps is the interval of the first waiter, in units of pollStep.
-	minPollSteps = 2
 
 	// pollsPerWait limits the delay from polling to this fraction of the time spent waiting.
 	pollsPerWait = 8
 )
 
 // Wait implements [driver.Store]. One waiter polls for all that wait for the name in this Store.
-// It polls often while it advances in the queue, and slows down to [Options.Poll] when it does not.
+//
+// It measures how long the queue takes per claim, and sleeps for two thirds of the time in which it
+// expects to become the first waiter. It slows down to [Options.Poll] while the queue stands still.
 func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	var waitersAhead atomic.Int64 // an abandoned poll can still be running
 	poll := func(r *record.Record) (driver.Outcome, bool) {
@@ -35,13 +35,17 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		changed := waitlist.Dated(st, 0).Rev != rev
 		return driver.Outcome{Standing: st}, changed && st.State != lease.Waiting
 	}
-	ahead, moved := 0, driver.Now()
+	ahead, moved, polled, perClaim := 0, driver.Now(), driver.Now(), time.Duration(0)
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (lease.Standing, time.Duration, error) {
 		out := s.submit(name, &request{ctx: ctx, ops: []operation{poll}})[0]
-		if out.Ahead != ahead {
-			ahead, moved = out.Ahead, driver.Now()
+		if out.Ahead < ahead {
+			perClaim = driver.Now().Sub(polled) / time.Duration(ahead-out.Ahead) // mutant: poll-pace
 		}
-		again := max(time.Duration(minPollSteps+waitersAhead.Load())*pollStep, driver.Now().Sub(moved)/pollsPerWait)
-		return out.Standing, min(again, s.o.Poll), out.Err
+		polled = driver.Now()
+		if out.Ahead != ahead {
+			ahead, moved = out.Ahead, polled
+		}
+		untilFirst := time.Duration(waitersAhead.Load()) * max(perClaim*2/3, pollStep)
+		return out.Standing, min(max(pollStep+untilFirst, polled.Sub(moved)/pollsPerWait), s.o.Poll), out.Err
 	})
 }

@@ -132,7 +132,8 @@ func (q *Queue) Join(c Claim, now time.Time) (Standing, error) {
 	}
 	if !fits {
 		failsOnSeal := c.OnSeal == SealFail && q.seal.Closed()
-		if c.NoWait || failsOnSeal {
+		isAbandoned := c.Abandoned != nil && c.Abandoned() // mutant: abandoned-not-queued
+		if c.NoWait || failsOnSeal || isAbandoned {
 			return q.busy(), nil
 		}
 		if c.MaxWaiters > 0 && q.waiting() >= c.MaxWaiters {
@@ -140,13 +141,18 @@ func (q *Queue) Join(c Claim, now time.Time) (Standing, error) {
 		}
 	}
 	prev, room := q.Last, q.room(c)
-	q.Last = NextTicket(q.Last, room, c.Fence, q.Now)
-	e := Entry{Claim: c, Ticket: q.Last, Room: room, Joined: q.Now, Expires: q.Now.Add(c.TTL)}
+	ticket := NextTicket(prev, room, c.Fence, q.Now)
+	e := Entry{Claim: c, Ticket: ticket, Room: room, Joined: q.Now, Expires: q.Now.Add(c.TTL)}
 	if fits {
 		e.Granted = q.Now
 	}
 	i := q.place(&e)
-	q.Claims = slices.Insert(q.Claims, i, e)
+	followsWaiter := i > 0 && !q.Claims[i-1].Held()
+	willBeFree := len(q.Claims) == 1 && q.Claims[0].excludes() // other holders can be replaced one by one
+	if c.Polls && (followsWaiter || willBeFree) {              // mutant: poller-first
+		return q.busy(), nil
+	}
+	q.Last, q.Claims = ticket, slices.Insert(q.Claims, i, e)
 	st := q.standing(i)
 	st.Prev = prev
 	return st, nil

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	stored "github.com/redlatch/redlatch/internal/record"
@@ -33,10 +34,11 @@ type record struct {
 	queue lease.Queue
 	inbox map[string]string // the channel of each claim's process, by claim ID
 
-	notices     []notification // of breaks
-	guarded     bool           // a transaction of [Guard] is open
-	hiddenGrant bool           // a claim was granted and then replaced by a seal since the row was read
-	mustWrite   bool           // write the row even if it is unchanged
+	joinWrites  []*atomic.Int32 // the counters of the joins that have added their claims; see Store.Join
+	notices     []notification  // of breaks
+	guarded     bool            // a transaction of [Guard] is open
+	hiddenGrant bool            // a claim was granted and then replaced by a seal since the row was read
+	mustWrite   bool            // write the row even if it is unchanged
 }
 
 // form is the version of the encoding. Older releases reject rows with a higher version.
@@ -98,6 +100,7 @@ func parse(name string, clock, at int64, last uint64, text string) (*record, err
 	case j.Form < 1:
 		return nil, r.misplaced(errors.New("missing format version"))
 	}
+	r.queue.Claims = slices.Grow(r.queue.Claims, len(j.Claims))
 	for _, c := range j.Claims {
 		if err := r.add(c); err != nil {
 			return nil, r.misplaced(err)

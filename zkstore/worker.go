@@ -62,6 +62,7 @@ func (s *Store) do(name string, r *request) (lease.Standing, error) {
 		return s.await(r)
 	})
 	st.Once, st.Repeated = st.Once && !repeated, repeated
+	st.NoEffect = err != nil && !repeated && (st.Once || !r.sent.Load()) // with Once, the queue has rejected the claim
 	if repeated && st.State == lease.Gone {
 		st.Holder = nil // it may be a regular successor, but a release would take it as proof of a loss
 	}

@@ -64,7 +64,7 @@ var queueMutants = []Mutant{
 	},
 	{
 		Name: "while waiting, a brief wait trusts a silent claim",
-		Mark: "brief-silence", Old: "|| missedPoll", New: "|| (missedPoll && false)",
+		Mark: "brief-silence", Old: "c.polled != 0 &&", New: "false &&",
 		Dir: ".", Run: "TestBriefWaitsNoticeAnOutageAndItsEnd",
 	},
 	{

@@ -64,7 +64,7 @@ func probeHosts(u storeurl.URL) string {
 }
 
 func probeConn(u storeurl.URL, host string, conn net.Conn) string {
-	const causes = "the server is unresponsive, has no quorum, or is another service"
+	const causes = "the server is overloaded or unresponsive, has no quorum, or is another service"
 	if !u.TLS {
 		return fmt.Sprintf("%s accepts connections: %s; if it requires TLS, use %ss://", host, causes, u.Scheme)
 	}

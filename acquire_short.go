@@ -1,0 +1,101 @@
+package redlatch
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// This file keeps a crowd of short waits from overloading a store, where the claims of a name conflict
+// on one record. Two things make a caller that gives up expensive:
+//
+//   - A join that is cut short has an unknown outcome, so its withdrawal writes a tombstone. Those
+//     writes delay the next joins, which are then cut short too. A join therefore outlasts its caller.
+//   - A wait that runs out in the queue has cost two writes, and a refusal costs none. While a lock is
+//     overloaded, short waits therefore poll, with [lease.Claim].Polls.
+//
+// See decisions/0048.
+
+const (
+	// maxBackgroundJoins limits the joins of a Locker that can outlast their callers.
+	maxBackgroundJoins = 64
+
+	// longQueue is the number of claims ahead from which a wait that runs out shows an overload. Fewer
+	// processes cannot saturate a store, and the queue is fairer to them.
+	longQueue = 5
+)
+
+// isShort reports whether the request gives up within shortWait.
+func (r *request) isShort() bool {
+	end, hasDeadline := r.caller.Deadline()
+	return (r.o.MaxWait > 0 && r.o.MaxWait < shortWait) || (hasDeadline && time.Until(end) < shortWait)
+}
+
+// joinsInBackground is false for a store on this host, which finishes every write that it has begun.
+func (r *request) joinsInBackground(wait context.Context) bool {
+	isRemote := !r.l.features.HostOnly && !r.l.features.ProcessOnly
+	return r.avoidsWrites && isRemote && wait.Err() == nil && r.l.backgroundJoins.Load() < maxBackgroundJoins // mutant: background-limit
+}
+
+// joinInBackground returns the result of a join, or an error when wait ends. The join then has
+// shortWait to finish, and its result goes to withdraw.
+func (r *request) joinInBackground(wait context.Context, claim lease.Claim) (lease.Standing, error) {
+	l, name, result := r.l, r.name, make(chan driver.Outcome, 1)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(wait), lease.CallTimeout)
+	claim.Abandoned = func() bool { return wait.Err() != nil }
+	l.backgroundJoins.Add(1)
+	l.calls.Go(func() { // safe during Close: the caller's call is counted
+		st, err := l.store.Join(ctx, name, claim)
+		l.backgroundJoins.Add(-1) // mutant: background-count
+		result <- driver.Outcome{Standing: st, Err: err}
+	})
+	select {
+	case out := <-result:
+		cancel()
+		return out.Standing, out.Err
+	case <-wait.Done():
+		time.AfterFunc(shortWait, cancel) // mutant: background-time
+		r.unfinishedJoin = result
+		return lease.Standing{}, &driver.Fault{Err: wait.Err(), Crowded: claim.Polls && errors.Is(wait.Err(), context.DeadlineExceeded)}
+	}
+}
+
+// polls reports whether the request's claim stays out of the store's queue.
+func (r *request) polls() (overloaded bool) {
+	if r.avoidsWrites && !r.noWait && r.o.MaxAttempts == 0 {
+		_, overloaded = r.l.overloaded.Load(r.name)
+	}
+	return overloaded
+}
+
+// recordOverload is called after a claim's callers have given up, and marks the lock for overloadTime if the latest
+// response shows a crowd. isLate is set if that response arrived after the end of the wait.
+//
+// A poller extends the mark only while polling is fair. It is not if others wait in the queue, or if
+// the process that held the lock at the latest mark has acquired it again.
+func (a *attempt) recordOverload(isLate bool) {
+	l, name, last, holder := a.l, a.name, a.ask.Last, a.ask.Last.Holder
+	if !a.avoidsWrites || holder == nil {
+		return
+	}
+	mark, _ := l.overloaded.Load(name)
+	marked, isMarked := mark.(*lease.Holder)
+	holdsAgain := isMarked && holder.ID != marked.ID && holder.Owner.Host == marked.Owner.Host && holder.Owner.PID == marked.Owner.PID
+	pollingIsFair := last.State == lease.Busy && last.Ahead == 1 && !holdsAgain // mutant: overload-fair
+	queueIsLong := !a.claim.Polls && a.o.Slots == 0 && last.Ahead >= longQueue  // mutant: overload-queue
+	if isLate || queueIsLong || pollingIsFair {                                 // mutant: overload-late
+		l.overloaded.Store(name, holder)
+		time.AfterFunc(overloadTime, func() { l.overloaded.CompareAndDelete(name, holder) }) // mutant: overload-ends
+	}
+}
+
+// refusalPause returns the time until a poller's next call. Polls alone can saturate a store, so they
+// slow down with it.
+func (a *attempt) refusalPause() time.Duration {
+	shortest := minRefusalPause + 8*a.ask.Took // mutant: overload-pause
+	return shortest + rand.N(shortest)
+}
