@@ -54,27 +54,11 @@ func (w *world) limits(c *call) (shortest, longest time.Duration) {
 	return shortest, longest
 }
 
-// renewalInFlight returns how long a renewal of the waiting claim can have delayed the call's return.
-func (w *world) renewalInFlight(c *call) time.Duration {
-	ttl := w.claimOf(c).TTL
-	shortestLease := ttl
-	if c.o.MaxHold > 0 {
-		shortestLease = time.Second
-	}
-	switch {
-	case c.end.Sub(c.start) < shortestLease/4:
-		return 0
-	case w.faulty:
-		return ttl / 3 // the renewal can hang until its timeout
-	}
-	return w.roundTrip
-}
-
 // checkResult checks that the call has returned on time, and has failed only for a reason of its own.
 func (w *world) checkResult(c *call) {
 	took := c.end.Sub(c.start)
 	shortest, longest := w.limits(c)
-	if took-w.renewalInFlight(c) > longest {
+	if took > longest {
 		w.t.Errorf("%v returned after %v, want at most %v: %v", c, took, longest, c.err)
 	}
 	if c.err == nil {
@@ -232,7 +216,11 @@ func (w *world) checkNoIdleWait() {
 		var longestWait time.Duration
 		gaveUp := 0 // each such call can waste a grant
 		for _, c := range w.calls {
-			longestWait = max(longestWait, earliest(c.end, until).Sub(latest(c.start, free)))
+			from, to := latest(c.start, free), earliest(c.end, until)
+			if n := c.process.network; to.After(from) && n.polledBetween(from, to) {
+				from = from.Add(n.pollPause())
+			}
+			longestWait = max(longestWait, to.Sub(from))
 			if c.err != nil && c.start.Before(until) && c.end.After(free.Add(-w.roundTrip)) {
 				gaveUp++
 			}
@@ -251,7 +239,7 @@ func (w *world) checkNoIdleWait() {
 }
 
 // checkOrder checks that no process is passed over without limit. A call that is alone in its process
-// follows at most one turn of later calls for each call that preceded it.
+// follows at most one turn of later calls for each call that preceded it, unless it polls.
 func (w *world) checkOrder() {
 	for _, c := range w.calls {
 		preceded, isAlone := 0, true
@@ -262,7 +250,7 @@ func (w *world) checkOrder() {
 				isAlone = isAlone && (other.process != c.process || c.process.callers == 1)
 			}
 		}
-		if !isAlone {
+		if !isAlone || c.process.network.polledBetween(c.start, c.end) {
 			continue
 		}
 		if turns := w.turnsThatPassed(c); turns > preceded {
@@ -284,12 +272,12 @@ func (w *world) turnsThatPassed(c *call) (turns int) {
 
 // checkNothingRemains checks the store and the Lockers after the last call has returned.
 func (w *world) checkNothingRemains() {
-	settled := w.roundTrip
+	settled := 2 * w.roundTrip // a join or a renewal can precede the withdrawal
 	if w.faulty {
 		for _, p := range w.processes {
 			p.network.set(false, false)
 		}
-		settled = lease.CallTimeout + longestDelay // a withdrawal can hang
+		settled = redlatch.DefaultTTL/3 + lease.CallTimeout + longestDelay // a renewal can hang, and then the withdrawal
 	}
 	time.Sleep(settled)
 	synctest.Wait()

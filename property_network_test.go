@@ -2,7 +2,10 @@ package redlatch_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +29,7 @@ type network struct {
 	lossy  bool            // some calls fail
 	down   bool            // all calls are refused
 	left   map[string]bool // the claims whose Leave has arrived
+	polls  []time.Time     // when a claim that polls was refused
 }
 
 // A callFault is what a network does to one call.
@@ -59,6 +63,9 @@ func (n *network) nextFault() (f callFault) {
 	return f
 }
 
+// errNotSent is the error of a lost request whose loss is reported.
+var errNotSent = fmt.Errorf("not sent: %w", errDown)
+
 // send runs request at the other end of the network.
 func send[T any](ctx context.Context, n *network, request func(context.Context) (T, error)) (none T, _ error) {
 	type response struct {
@@ -77,6 +84,9 @@ func send[T any](ctx context.Context, n *network, request func(context.Context) 
 				return
 			}
 			r = response{err: errDown}
+			if fault.losesRequest {
+				r.err = errNotSent
+			}
 		}
 		time.Sleep(n.roundTrip / 2)
 		responded <- r
@@ -101,9 +111,12 @@ func (n *network) Join(ctx context.Context, name string, c lease.Claim) (lease.S
 		}
 		st, err := n.Store.Join(ctx, name, c)
 		n.left[c.ID] = c.Final && st.State == lease.Busy
+		if c.Polls && st.State == lease.Busy {
+			n.polls = append(n.polls, time.Now())
+		}
 		return st, err
 	})
-	st.Asked = sent
+	st.Asked, st.NoEffect = sent, errors.Is(err, errNotSent)
 	return st, err
 }
 
@@ -134,6 +147,16 @@ func (n *network) Wait(ctx context.Context, name, id string, rev uint64) (lease.
 		return lease.Standing{}, errDown
 	}
 	return st, err
+}
+
+// pollPause returns the longest time between two calls of a claim that polls.
+func (n *network) pollPause() time.Duration { return 2 * (10*ms + 8*n.roundTrip) }
+
+// polledBetween reports whether a claim was between two polls at some time in the interval.
+func (n *network) polledBetween(from, to time.Time) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(n.polls, func(at time.Time) bool { return !at.After(to) && !at.Add(n.pollPause()+n.roundTrip).Before(from) })
 }
 
 // upTo returns a random duration from 0 to limit.

@@ -127,13 +127,16 @@ var traits = []func(w *world, c *call){
 	func(w *world, c *call) { c.abandons = w.faulty && c.random.IntN(20) == 0 },
 }
 
+// shortWaitTrait is the index of the trait with the shortest MaxWait.
+const shortWaitTrait = 3
+
 func pick[T any](random *rand.Rand, from ...T) T { return from[random.IntN(len(from))] }
 
 func newWorld(t *testing.T, seed uint64) *world {
 	random, memory := rand.New(rand.NewPCG(seed, 0)), memstore.New()
 	w := &world{
 		t: t, random: random, holders: make(map[*call]*redlatch.Held),
-		store:     pick[driver.Store](random, memory, memory, finalStore{Store: memory}, unqueued{memory}),
+		store:     pick[driver.Store](random, memory, remote{memory}, remote{memory}, finalStore{Store: memory}, unqueued{memory}),
 		operator:  locker(t, memory, redlatch.Config{}),
 		roundTrip: pick(random, 0, ms, 4*ms, 20*ms),
 		faulty:    random.IntN(3) == 0,
@@ -148,8 +151,12 @@ func newWorld(t *testing.T, seed uint64) *world {
 		}
 		w.traitFrequency = append(w.traitFrequency, frequency)
 	}
-	for range 2 + random.IntN(3) {
-		w.addProcess()
+	processes, callers := 2+random.IntN(3), []int{1, 1, 3, 8, 40}
+	if isCrowd := random.IntN(4) == 0; isCrowd {
+		processes, callers, w.traitFrequency[shortWaitTrait] = 12, []int{1, 1, 1, 2}, 0.8
+	}
+	for range processes {
+		w.addProcess(pick(random, callers...))
 	}
 	w.requests = 1 + 100/w.callers
 	if w.hold == 0 {
@@ -160,8 +167,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
-func (w *world) addProcess() {
-	p := &process{callers: pick(w.random, 1, 1, 3, 8, 40), retries: w.random.IntN(2) == 0}
+func (w *world) addProcess(callers int) {
+	p := &process{callers: callers, retries: w.random.IntN(2) == 0}
 	p.network = &network{Store: w.store, roundTrip: w.roundTrip, random: w.newRandom(), lossy: w.faulty, left: make(map[string]bool)}
 	config := redlatch.Config{Owner: redlatch.Owner{Name: fmt.Sprint("process ", len(w.processes))}}
 	if p.retries {

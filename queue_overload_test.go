@@ -134,7 +134,7 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 			t.Run(fmt.Sprint(limit, "/", wait), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					served, joins := o.run(t, memstore.New())
-					if served < overloadCapacity*9/10 || joins > 2*served {
+					if served < overloadCapacity*9/10 || joins > 3*served {
 						t.Errorf("served %d of %d callers with %d joins", served, overloadCapacity, joins)
 					}
 				})

@@ -58,7 +58,7 @@ func (f *faulty) fault(ctx context.Context) error {
 
 func (f *faulty) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	if err := f.fault(ctx); err != nil {
-		return lease.Standing{}, err
+		return lease.Standing{NoEffect: true}, err
 	}
 	return f.Store.Join(ctx, name, c)
 }

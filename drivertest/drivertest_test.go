@@ -107,6 +107,7 @@ type defects struct {
 	out    func(out []driver.Outcome)
 	min    time.Duration
 	mute   bool // sends no break notices
+	late   bool // applies a join after its timeout, and reports no effect
 	node   func(n *lease.Node)
 }
 
@@ -147,8 +148,8 @@ func (s *fakeStore) date(q *lease.Queue, st lease.Standing, asked time.Time) lea
 
 func (s *fakeStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	asked := time.Now()
-	if ctx.Err() != nil {
-		return lease.Standing{}, ctx.Err()
+	if ctx.Err() != nil && !s.defects.late {
+		return lease.Standing{NoEffect: true}, ctx.Err()
 	}
 	if c.TTL < 10*time.Millisecond-s.defects.min {
 		return lease.Standing{}, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("too short")}
@@ -162,6 +163,9 @@ func (s *fakeStore) Join(ctx context.Context, name string, c lease.Claim) (lease
 		join = s.defects.join
 	}
 	st, err := join(q, c, now)
+	if ctx.Err() != nil {
+		return lease.Standing{NoEffect: s.defects.late}, ctx.Err()
+	}
 	if err != nil {
 		return st, err
 	}
@@ -331,6 +335,7 @@ func TestDefectiveStoreFails(t *testing.T) {
 				}
 			}
 		}}},
+		{"takes a timeout as proof that a join had no effect", "fault", defects{late: true}},
 		{"lets NoWait claims steal the lock", "queue", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			st, err := q.Join(c, now)
 			if st.State == lease.Busy && c.NoWait && st.Holder != nil {

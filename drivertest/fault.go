@@ -3,6 +3,8 @@ package drivertest
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/redlatch/redlatch/lease"
@@ -14,6 +16,7 @@ var faultCases = []testCase{
 	{file: "fault", title: "a leave whose reply is lost is repeated", run: leaveReplyLost},
 	{file: "fault", title: "a join that arrives after its leave acquires nothing", run: lateJoin},
 	{file: "fault", title: "withdrawing on a faulty network leaves nothing behind", run: giveUpOnBadNetwork},
+	{file: "fault", title: "a join that reports no effect never adds its claim", run: joinWithoutEffect, needs: queues},
 }
 
 // faulty returns a process on an unreliable network.
@@ -124,6 +127,45 @@ func giveUpOnBadNetwork(w *fixture) {
 		a.leaveWithRetry(w.name(), mine, lease.Seal{})
 		bad.Settle()
 		b.checkQueue(w.name(), nil, nil)
+	}
+}
+
+// joinWithoutEffect ends the contexts of competing joins at all stages of a call. The store thus loses
+// responses, and its requests arrive after their callers have returned.
+func joinWithoutEffect(w *fixture) {
+	const rounds = 12
+	observer, competitors := w.process(), []*process{w.process(), w.process(), w.process()}
+	callTime := time.Hour
+	for _, p := range slices.Concat(competitors, competitors) { // the first call of each connects
+		began := time.Now()
+		p.join(w.name()+"/warm", w.claim())
+		callTime = min(callTime, time.Since(began))
+	}
+	var withoutEffect sync.Map // by claim ID
+	names := []string{w.name(), w.name() + "/a", w.name() + "/b", w.name() + "/c"}
+	for round := range rounds {
+		var joins []func()
+		for _, p := range slices.Concat(competitors, competitors) {
+			c, limit := w.claim(), callTime*time.Duration(w.rand.IntN(12))/4
+			joins = append(joins, func() {
+				ctx, cancel := context.WithTimeout(w.Context(), limit)
+				defer cancel()
+				if st, err := p.Join(ctx, names[round%len(names)], c); err != nil && st.NoEffect {
+					withoutEffect.Store(c.ID, err)
+				}
+			})
+		}
+		all(joins...)
+	}
+	for _, name := range names {
+		for _, p := range competitors {
+			p.join(name, w.claim()) // follows the process's earlier writes
+		}
+		for _, e := range observer.inspect(name).Claims {
+			if err, found := withoutEffect.Load(e.ID); found {
+				w.Errorf("the store has a claim whose join failed with NoEffect: %v", err)
+			}
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package pgstore
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"github.com/redlatch/redlatch/driver"
@@ -80,7 +81,7 @@ func TestTimeoutsBehindALockedRowAreBusyOnlyAfterARecentCommit(t *testing.T) {
 			})
 			brief, cancel := context.WithTimeout(t.Context(), minTTL)
 			defer cancel()
-			behind, _ := s.joinFree(brief, row.table, "other", claim(long))
+			behind, _ := s.joinFree(brief, row.table, "other", claim(long), new(atomic.Int32))
 			expire()
 			for call, err := range map[string]error{"the update": <-updated, "a join of another name": behind.Err} {
 				if driver.Crowded(err) != wantBusy || driver.Outage(err) == wantBusy {

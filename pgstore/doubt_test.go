@@ -116,8 +116,8 @@ func TestJoinThatArrivesAfterTheReleaseIsRejected(t *testing.T) {
 			t.Cleanup(pool.Close)
 			s, c := storeOn(t, pool, Options{}), claim(long)
 
-			if _, err := s.Join(ctx, name, c); (err != nil) != canceled {
-				t.Fatalf("Join = %v", err)
+			if st, err := s.Join(ctx, name, c); (err != nil) != canceled || st.NoEffect {
+				t.Fatalf("Join = %v with NoEffect %t", err, st.NoEffect)
 			}
 			if canceled {
 				join(t, s, name, c, lease.Held)

@@ -61,11 +61,19 @@ func TestClaimExpiresAfterItsCallerGaveUp(t *testing.T) {
 	f := newFixture(t)
 	s, c := f.open(), claim(minTTL)
 	ctx, cancel := context.WithCancel(t.Context())
+	canceled, cancelNow := context.WithCancel(t.Context())
+	cancelNow()
 	failed := make(chan error, 1)
 	delayWrite(t, s, c.ID, func() {
-		_, err := s.Join(ctx, "n", c)
+		st, err := s.Join(ctx, "n", c)
+		if st.NoEffect {
+			t.Error("a join in flight reports no effect")
+		}
 		failed <- err
 	}, func() {
+		if st, err := s.Join(canceled, "n", claim(minTTL)); err == nil || !st.NoEffect {
+			t.Errorf("a join that was never sent returned %v with NoEffect %t", err, st.NoEffect)
+		}
 		cancel()
 		if err := <-failed; !errors.Is(err, context.Canceled) || driver.Crowded(err) {
 			t.Errorf("Join = %v, want it canceled in flight", err)

@@ -107,4 +107,104 @@ var queueMutants = []Mutant{
 		Mark: "seal-in-store", Old: "r.seal == nil && !r.started()", New: "!r.started()",
 		Dir: ".", Run: "TestLockersKeepTheirPromises$",
 	},
+	{
+		Name: "in a crowd, a claim is not withdrawn after a refusal that follows a lost join",
+		Mark: "refused-every-join", Old: "a.Looks == 0 || a.refused", New: "true",
+		Dir: ".", Run: "TestRule5|TestClaimIsWithdrawnIfAnyJoin",
+	},
+	{
+		Name: "in a crowd, a join without effect excuses an earlier one",
+		Mark: "no-effect-after-effect", Old: " && a.isNew", New: "",
+		Dir: ".", Run: "TestClaimIsWithdrawnIfAnyJoin",
+	},
+	{
+		Name: "in a crowd, the engine denies the effect of a write in flight",
+		Mark: "no-effect-engine", Old: "Store(true)", New: "Store(false)",
+		Dir: "engine", Run: "TestFailedJoinReports",
+	},
+	{
+		Name: "in a crowd, the engine forgets a lost write after a conflict",
+		Mark: "no-effect-repeated", Old: "u.repeated", New: "false",
+		Dir: "engine", Run: "TestFailedJoinReports",
+	},
+	{
+		Name: "in a crowd, the engine's waiters ignore the speed of the queue",
+		Mark: "poll-pace", Old: "driver.Now().Sub(polled)", New: "0 * driver.Now().Sub(polled)",
+		Dir: "engine", Run: "TestWaitersFarBackPollRarely",
+	},
+	{
+		Name: "in a crowd, an abandoned join is queued",
+		Mark: "abandoned-not-queued", Old: "c.Abandoned != nil &&", New: "false &&",
+		Dir: ".", Run: "TestJoinOutlastsAShortWait",
+	},
+	{
+		Name: "in a crowd, a poller is queued behind other waiters",
+		Mark: "poller-first", Old: "followsWaiter ||", New: "(followsWaiter && false) ||",
+		Dir: ".", Run: "TestWhichWaitsStayOutOfTheQueue",
+	},
+	{
+		Name: "in a crowd, a poller is queued behind a lone holder",
+		Mark: "poller-first", Old: "|| willBeFree", New: "|| (willBeFree && false)",
+		Dir: ".", Run: "TestPollingContinuesOnlyWhileItIsFair",
+	},
+	{
+		Name: "in a crowd, background joins have no limit",
+		Mark: "background-limit", Old: "< maxBackgroundJoins", New: ">= 0",
+		Dir: ".", Run: "TestBackgroundJoinsAreLimited",
+	},
+	{
+		Name: "in a crowd, finished joins count toward the limit",
+		Mark: "background-count", Old: "Add(-1)", New: "Add(0)",
+		Dir: ".", Run: "TestBackgroundJoinsAreLimited",
+	},
+	{
+		Name: "in a crowd, a background join delays Close",
+		Mark: "background-time", Old: "shortWait", New: "time.Hour",
+		Dir: ".", Run: "TestJoinOutlastsAShortWait",
+	},
+	{
+		Name: "in a crowd, a late refusal is withdrawn",
+		Mark: "background-result", Old: "out.Err == nil", New: "false",
+		Dir: ".", Run: "TestJoinOutlastsAShortWait",
+	},
+	{
+		Name: "in a crowd, polling continues behind one process",
+		Mark: "overload-fair", Old: "&& !holdsAgain", New: "&& (holdsAgain || true)",
+		Dir: ".", Run: "TestPollingContinuesOnlyWhileItIsFair",
+	},
+	{
+		Name: "in a crowd, polling continues beside queued waiters",
+		Mark: "overload-fair", Old: " && last.Ahead == 1", New: "",
+		Dir: ".", Run: "TestPollingContinuesOnlyWhileItIsFair",
+	},
+	{
+		Name: "in a crowd, a short queue counts as an overload",
+		Mark: "overload-queue", Old: ">= longQueue", New: ">= 1",
+		Dir: ".", Run: "TestWhichWaitsStayOutOfTheQueue",
+	},
+	{
+		Name: "in a crowd, a late response shows no overload",
+		Mark: "overload-late", Old: "isLate ||", New: "",
+		Dir: ".", Run: "TestLateResponseMarks",
+	},
+	{
+		Name: "in a crowd, an overload never ends",
+		Mark: "overload-ends", Old: "overloadTime", New: "time.Hour",
+		Dir: ".", Run: "TestWhichWaitsStayOutOfTheQueue",
+	},
+	{
+		Name: "in a crowd, polls ignore a slow store",
+		Mark: "overload-pause", Old: " + 8*a.ask.Took", New: "",
+		Dir: ".", Run: "TestPollsSlowDownWithTheStore",
+	},
+	{
+		Name: "in a crowd, a shared claim polls after the overload",
+		Mark: "overload-shared", Old: " && a.polls()", New: " && true",
+		Dir: ".", Run: "TestPatientWaiterOnAPollingClaim",
+	},
+	{
+		Name: "in a crowd, a join without effect on the primary keeps its local lock",
+		Mark: "no-effect-fallback", Old: "st.NoEffect = false", New: "",
+		Dir: "degrade", Run: "Test",
+	},
 }

@@ -1,0 +1,398 @@
+package redlatch_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/nofallback"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/memstore"
+)
+
+const overloadMark = 2 * time.Second // how long a lock counts as overloaded
+
+var shortOptions = redlatch.Options{MaxWait: 100 * ms}
+
+// remote has the features of a store on another host.
+type remote struct{ driver.Store }
+
+func (s remote) Features() driver.Features {
+	f := s.Store.Features()
+	f.ProcessOnly = false
+	return f
+}
+
+// A slowJoins is a remote store whose joins are applied after one delay, and answered after another.
+// It records what they and the withdrawals do.
+type slowJoins struct {
+	driver.Store
+
+	before, after atomic.Int64 // durations
+
+	joins, polls, queued, cutShort, leaves atomic.Int64
+}
+
+func newSlowJoins(store driver.Store) *slowJoins { return &slowJoins{Store: remote{store}} }
+
+func (s *slowJoins) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	pause := func(d *atomic.Int64) bool {
+		select {
+		case <-time.After(time.Duration(d.Load())):
+			return true
+		case <-ctx.Done():
+			s.cutShort.Add(1)
+			return false
+		}
+	}
+	s.joins.Add(1)
+	if c.Polls {
+		s.polls.Add(1)
+	}
+	if !pause(&s.before) {
+		return lease.Standing{NoEffect: true}, ctx.Err()
+	}
+	st, err := s.Store.Join(ctx, name, c)
+	if st.State == lease.Waiting {
+		s.queued.Add(1)
+	}
+	if !pause(&s.after) {
+		return lease.Standing{}, ctx.Err()
+	}
+	return st, err
+}
+
+func (s *slowJoins) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	s.leaves.Add(1)
+	return s.Store.Leave(ctx, name, id, ticket, seal)
+}
+
+func TestJoinOutlastsAShortWait(t *testing.T) {
+	const late = 300 * ms
+	for title, tt := range map[string]struct {
+		held             bool
+		before, after    time.Duration
+		cutShort, leaves int64
+	}{
+		"granted in time":        {after: late, leaves: 1},
+		"granted too late":       {before: late, leaves: 1},
+		"queued in time":         {held: true, after: late, leaves: 1},
+		"too late to be queued":  {held: true, before: late},
+		"never sent":             {before: time.Hour, cutShort: 1},
+		"sent, with no response": {after: time.Hour, cutShort: 1, leaves: 1},
+	} {
+		for limit, o := range map[string]overload{"MaxWait": {options: shortOptions, timeout: time.Hour}, "deadline": {timeout: 100 * ms}} {
+			t.Run(title+"/"+limit, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					store := memstore.New()
+					other, s := locker(t, store, redlatch.Config{}), newSlowJoins(store)
+					wantClaims := 0
+					if tt.held {
+						mustLock(t, other, "x", redlatch.Options{})
+						wantClaims = 1
+					}
+					s.before.Store(int64(tt.before))
+					s.after.Store(int64(tt.after))
+					ctx, cancel := context.WithTimeout(t.Context(), o.timeout)
+					defer cancel()
+					l, start := locker(t, s, redlatch.Config{}), time.Now()
+					_, err := l.Lock(ctx, "x", o.options)
+					if took := time.Since(start); !errors.Is(err, redlatch.ErrUnavailable) || driver.Outage(err) || took > 100*ms+withdrawalTime {
+						t.Errorf("got %v after %v", err, took)
+					}
+					mustBe(t, l.Shutdown(t.Context()), nil)
+					claims := len(must(other.Inspect(t.Context(), "x")).Claims)
+					if s.cutShort.Load() != tt.cutShort || s.leaves.Load() != tt.leaves || claims != wantClaims {
+						t.Errorf("%d joins were cut short, %d withdrawn, and %d claims remain", s.cutShort.Load(), s.leaves.Load(), claims)
+					}
+					if took := time.Since(start); took > 100*ms+time.Second {
+						t.Errorf("the Locker closed after %v", took)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestJoinEndsWithItsCaller(t *testing.T) {
+	for title, tt := range map[string]struct {
+		features func(driver.Store) driver.Store
+		wait     time.Duration
+	}{
+		"a long wait":               {func(s driver.Store) driver.Store { return remote{s} }, 2 * time.Second},
+		"a store in this process":   {func(s driver.Store) driver.Store { return s }, 100 * ms},
+		"a store with a final join": {func(s driver.Store) driver.Store { return finalStore{Store: remote{s}} }, 100 * ms},
+		"a store without a queue":   {func(s driver.Store) driver.Store { return unqueued{remote{s}} }, 100 * ms},
+	} {
+		t.Run(title, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &slowJoins{Store: tt.features(memstore.New())}
+				s.before.Store(int64(time.Hour))
+				_, err := locker(t, s, redlatch.Config{}).Lock(t.Context(), "x", redlatch.Options{MaxWait: tt.wait})
+				if !errors.Is(err, redlatch.ErrUnavailable) || s.cutShort.Load() != 1 || s.leaves.Load() != 0 {
+					t.Errorf("got %v; %d joins were cut short, and %d withdrawn", err, s.cutShort.Load(), s.leaves.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestBackgroundJoinsAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const callers, limit = 100, 64
+		s := newSlowJoins(memstore.New())
+		s.after.Store(int64(500 * ms))
+		l := locker(t, s, redlatch.Config{})
+		for range 2 {
+			var calls sync.WaitGroup
+			for i := range callers {
+				calls.Go(func() { _, _ = l.Lock(t.Context(), fmt.Sprint(i), shortOptions) })
+				synctest.Wait()
+			}
+			calls.Wait()
+			if cut := s.cutShort.Swap(0); cut != callers-limit {
+				t.Errorf("%d of %d joins were cut short", cut, callers)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+func TestClaimIsWithdrawnIfAnyJoinMayHaveHadAnEffect(t *testing.T) {
+	for title, tt := range map[string]struct {
+		firstIsLost bool
+		leaves      int64
+	}{"all refused": {false, 0}, "the first lost": {true, 1}} {
+		t.Run(title, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &refusing{faultyStore: &faultyStore{Store: memstore.New()}, losesNext: tt.firstIsLost}
+				_, err := locker(t, s, redlatch.Config{}).Lock(t.Context(), "x", redlatch.Options{RetryFor: time.Second})
+				if !errors.Is(err, errDown) || s.joins.Load() < 3 || s.leaves.Load() != tt.leaves {
+					t.Errorf("got %v after %d joins and %d withdrawals", err, s.joins.Load(), s.leaves.Load())
+				}
+			})
+		})
+	}
+}
+
+// refusing fails every join. Only one whose response it loses can have an effect.
+type refusing struct {
+	*faultyStore
+
+	losesNext bool
+}
+
+func (s *refusing) Join(context.Context, string, lease.Claim) (lease.Standing, error) {
+	s.joins.Add(1)
+	noEffect := !s.losesNext
+	s.losesNext = false
+	return lease.Standing{NoEffect: noEffect}, errDown
+}
+
+// A crowdedLock is a lock whose claims, apart from those of l, a test controls.
+type crowdedLock struct {
+	t      *testing.T
+	store  *memstore.Store
+	seen   *slowJoins // the calls of l
+	l      *redlatch.Locker
+	claims []string
+}
+
+// newCrowdedLock returns a lock with n claims, after a short wait for it has run out.
+func newCrowdedLock(t *testing.T, n int) *crowdedLock {
+	store := memstore.New()
+	c := &crowdedLock{t: t, store: store, seen: newSlowJoins(store)}
+	c.l = locker(t, c.seen, redlatch.Config{})
+	for pid := range n {
+		c.join(pid + 1)
+	}
+	c.mustGiveUp(shortOptions)
+	return c
+}
+
+func (c *crowdedLock) join(pid int) {
+	claim := lease.Claim{ID: lease.NewID(), TTL: time.Hour, Owner: lease.Owner{Name: "other", PID: pid}}
+	must(c.store.Join(c.t.Context(), "x", claim))
+	c.claims = append(c.claims, claim.ID)
+}
+
+// keep removes all claims but the last n.
+func (c *crowdedLock) keep(n int) {
+	for ; len(c.claims) > n; c.claims = c.claims[1:] {
+		must(c.store.Leave(c.t.Context(), "x", c.claims[0], 0, lease.Seal{}))
+	}
+}
+
+// mustGiveUp reports whether the wait has entered the queue.
+func (c *crowdedLock) mustGiveUp(o redlatch.Options) (queued bool) {
+	c.t.Helper()
+	before, start := c.seen.queued.Load(), time.Now()
+	_, err := c.l.Lock(c.t.Context(), "x", o)
+	mustNameHolder(c.t, err, "other")
+	if took := time.Since(start); o.MaxAttempts == 0 && (took < o.MaxWait-clockError || took > o.MaxWait+withdrawalTime) {
+		c.t.Errorf("a wait of %v took %v", o.MaxWait, took)
+	}
+	return c.seen.queued.Load() > before
+}
+
+func TestWhichWaitsStayOutOfTheQueue(t *testing.T) {
+	for title, tt := range map[string]struct {
+		claims int
+		later  time.Duration
+		o      redlatch.Options
+		queued bool
+	}{
+		"a short wait":          {claims: 5, o: shortOptions},
+		"a reader":              {claims: 5, o: redlatch.Options{MaxWait: 100 * ms, Shared: true}},
+		"behind a short queue":  {claims: 4, o: shortOptions, queued: true},
+		"a long wait":           {claims: 5, o: redlatch.Options{MaxWait: time.Second}, queued: true},
+		"a limit on attempts":   {claims: 5, o: redlatch.Options{MaxWait: 100 * ms, MaxAttempts: 2}, queued: true},
+		"after the mark's time": {claims: 5, later: overloadMark + ms, o: shortOptions, queued: true},
+	} {
+		t.Run(title, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCrowdedLock(t, tt.claims)
+				time.Sleep(tt.later)
+				leaves := c.seen.leaves.Load()
+				if queued := c.mustGiveUp(tt.o); queued != tt.queued || (c.seen.leaves.Load() > leaves) != tt.queued {
+					t.Errorf("queued: %t, with %d withdrawals", queued, c.seen.leaves.Load()-leaves)
+				}
+			})
+		})
+	}
+}
+
+func TestTryLockOnAnOverloadedLockDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, start := newCrowdedLock(t, 5), time.Now()
+		if _, err := c.l.TryLock(t.Context(), "x", shortOptions); !errors.Is(err, redlatch.ErrHeld) || time.Since(start) > 0 {
+			t.Errorf("got %v after %v", err, time.Since(start))
+		}
+	})
+}
+
+func TestLateResponseMarksTheLockAsOverloaded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 2)
+		c.seen.after.Store(int64(150 * ms))
+		for _, knowsOverload := range []bool{false, true} {
+			_, err := c.l.Lock(t.Context(), "x", shortOptions)
+			mustBe(t, err, redlatch.ErrUnavailable)
+			if driver.Crowded(err) != knowsOverload || strings.Contains(err.Error(), "overloaded") != knowsOverload {
+				t.Errorf("got %v; want an overload: %t", err, knowsOverload)
+			}
+			time.Sleep(100 * ms)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(ms, cancel)
+		_, err := c.l.Lock(ctx, "x", shortOptions)
+		mustBe(t, err, context.Canceled)
+		mustNotBe(t, err, redlatch.ErrUnavailable)
+	})
+}
+
+func TestPollerAcquiresAFreeLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 5)
+		waiter := startLock(t.Context(), c.l, shortOptions)
+		time.Sleep(50 * ms)
+		c.keep(0)
+		mustBe(t, (<-waiter).err, nil)
+	})
+}
+
+// The lock is never free, because a later waiter always follows the holder.
+func TestPollerKeepsItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 5)
+		waiter := startLock(t.Context(), c.l, shortOptions)
+		time.Sleep(10 * ms)
+		c.join(6)
+		c.keep(2)
+		time.Sleep(50 * ms)
+		c.keep(1)
+		mustBe(t, (<-waiter).err, nil)
+	})
+}
+
+func TestPollsSlowDownWithTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 5)
+		c.seen.after.Store(int64(10 * ms))
+		c.mustGiveUp(redlatch.Options{MaxWait: 900 * ms})
+		if polls := c.seen.polls.Load(); polls < 5 || polls > 10 {
+			t.Errorf("%d polls of 10 ms in 900 ms", polls)
+		}
+	})
+}
+
+func TestPollingContinuesOnlyWhileItIsFair(t *testing.T) {
+	for title, tt := range map[string]struct {
+		step   func(c *crowdedLock, round int)
+		queued bool
+	}{
+		"one long hold":                  {step: func(c *crowdedLock, _ int) { c.keep(1) }},
+		"a crowd of pollers":             {step: func(c *crowdedLock, round int) { c.join(10 + round); c.keep(1) }},
+		"one process that acquires anew": {step: func(c *crowdedLock, _ int) { c.join(10); c.keep(1) }, queued: true},
+		"others wait in the queue":       {step: func(*crowdedLock, int) {}, queued: true},
+	} {
+		t.Run(title, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, queued := newCrowdedLock(t, 5), false
+				for round := range 25 {
+					tt.step(c, round)
+					queued = c.mustGiveUp(shortOptions) || queued
+				}
+				if queued != tt.queued {
+					t.Errorf("a wait was queued: %t", queued)
+				}
+			})
+		})
+	}
+}
+
+// The second call creates the shared claim, which then serves the third.
+func TestPatientWaiterOnAPollingClaimIsQueuedAfterTheOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 5)
+		c.seen.queued.Store(0)
+		direct := startLock(t.Context(), c.l, shortOptions)
+		synctest.Wait()
+		shared := startLock(t.Context(), c.l, shortOptions)
+		synctest.Wait()
+		patient := startLock(t.Context(), c.l, redlatch.Options{})
+		mustBe(t, (<-direct).err, redlatch.ErrHeld)
+		mustNameHolder(t, (<-shared).err, "other")
+		if n := c.seen.queued.Load(); n != 0 {
+			t.Errorf("%d claims were queued during the overload", n)
+		}
+		time.Sleep(overloadMark)
+		if c.seen.queued.Load() != 1 {
+			t.Error("the shared claim was not queued after the overload")
+		}
+		c.keep(0)
+		mustBe(t, (<-patient).err, nil)
+	})
+}
+
+// Otherwise its caller would fall back, although the holder may still be running.
+func TestPollerThatHasSeenAHolderReportsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 5)
+		m := &faultyStore{Store: c.store}
+		c.l = locker(t, m, redlatch.Config{})
+		c.mustGiveUp(shortOptions)
+		time.AfterFunc(ms, func() { m.set(func(m *faultyStore) { m.down = true }) })
+		_, err := c.l.Lock(nofallback.WhileHeld(t.Context()), "x", redlatch.Options{MaxWait: 500 * ms})
+		mustBe(t, err, redlatch.ErrHeld)
+		m.set(func(m *faultyStore) { m.down = false })
+	})
+}
