@@ -107,6 +107,18 @@ func TestPageOmitsReleases(t *testing.T) {
 	}
 }
 
+func TestPageMergesAdjacentColumnsWithTheSameHeading(t *testing.T) {
+	r := report{Scenarios: []comparison{
+		{Name: "a", Clients: []clientResult{{Client: "first", Figures: figures{rate: 1, loads: 2}}}},
+		{Name: "b", Clients: []clientResult{{Client: "second", Figures: figures{rate: 3}}}},
+	}}
+	got := r.rows([]column{{"rate", "a", rate}, {"rate", "b", rate}, {"loads", "a", loads}, {"rate", "b", rate}})
+	want := [][]string{{"", "rate", "loads", "rate"}, {"first", "1", "2", ""}, {"second", "3", "", "3"}}
+	if !slices.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("rows = %q, want %q", got, want)
+	}
+}
+
 func TestPageShowsOnlyMeasuredFigures(t *testing.T) {
 	measured := make(map[string][]metric)
 	for _, s := range catalog() {

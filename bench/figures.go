@@ -63,6 +63,15 @@ const (
 	othersP99   metric = "others' p99"  // of the callers that did not load
 	longestCall metric = "longest call" // including the caller's own load
 
+	// The rates of a crowd of processes, in locks per second.
+	fewPatient  metric = "8 patient"
+	manyPatient metric = "32 patient"
+	wait300ms   metric = "32, wait=0.3"
+	wait100ms   metric = "32, wait=0.1"
+
+	shortWaitRatio metric = "short waits ÷ patient" // of the slower of the two short waits
+	errorShare     metric = "errors"                // the share of calls, in the worst phase
+
 	clientCPU metric = "CPU"        // of the command and its children
 	firstLock metric = "first lock" // of a process, including the start of its agent
 
@@ -97,8 +106,10 @@ func (m metric) text(v float64) string {
 		return fmt.Sprintf("%.1f s", v/1e9)
 	case lastCaller, longestCall:
 		return fmt.Sprintf("%.2f s", v/1e9)
-	case historyRatio, plainRatio, rateKept, tableGrowth:
+	case historyRatio, plainRatio, rateKept, tableGrowth, shortWaitRatio:
 		return fmt.Sprintf("%.2f ×", v)
+	case errorShare:
+		return fmt.Sprintf("%.1f%%", 100*v)
 	case memoryLeft:
 		return fmt.Sprintf("%.2f MB", v/1e6)
 	case peakRSS, agentRSS, agentPSS, agentPrivate:

@@ -22,7 +22,7 @@ type pageTable struct {
 	columns []column
 }
 
-// A column shows one metric of one scenario.
+// A column shows one metric of one scenario. Adjacent columns with the same heading are shown as one.
 type column struct {
 	heading  string
 	scenario string
@@ -84,6 +84,7 @@ var pageTables = []pageTable{
 		{"16 threads: locks/s", "python-names-16", rate},
 		{"256 asyncio tasks", "python-names-256", rate},
 	}},
+	{"python-crowd", crowdColumns()},
 	{"python-startup", []column{
 		{"a script's first lock", "python-script", firstLock},
 		{"the whole script", "python-script", duration},
@@ -131,6 +132,15 @@ func sqlColumns(prefix string) []column {
 		{"16 clients on one name", prefix + "one-16", rate},
 		{"256 Python tasks", prefix + "python", rate},
 	}
+}
+
+func crowdColumns() (all []column) {
+	for _, m := range []metric{fewPatient, manyPatient, wait300ms, wait100ms, errorShare} {
+		for _, store := range crowdStores {
+			all = append(all, column{string(m), crowdPrefix + store.name, m})
+		}
+	}
+	return all
 }
 
 const endMarker = "<!-- end -->\n"
@@ -181,10 +191,16 @@ func (r report) covers(columns []column) bool {
 // rows returns the heading and one row for each client that occurs in any of the columns. The
 // comparisons with releases and the smaller sizes are left to the report.
 func (r report) rows(columns []column) [][]string {
-	rows := [][]string{make([]string, 1+len(columns))}
+	headings, positions := []string{""}, make([]int, len(columns))
+	for i, c := range columns {
+		if c.heading != headings[len(headings)-1] {
+			headings = append(headings, c.heading)
+		}
+		positions[i] = len(headings) - 1
+	}
+	rows := [][]string{headings}
 	byClient := make(map[string][]string)
 	for i, c := range columns {
-		rows[0][1+i] = c.heading
 		for _, s := range r.clients(c.scenario) {
 			isRelease := s.Client == baselineRelease || s.Client == slowStartRelease || s.Client == uncombinedRelease
 			inAnotherTable := s.Client == defaultOptions
@@ -193,12 +209,12 @@ func (r report) rows(columns []column) [][]string {
 			}
 			row := byClient[s.Client]
 			if row == nil {
-				row = make([]string, 1+len(columns))
+				row = make([]string, len(headings))
 				row[0] = s.Client
 				byClient[s.Client], rows = row, append(rows, row)
 			}
 			if v, ok := s.Figures[c.metric]; ok {
-				row[1+i] = c.metric.text(v)
+				row[positions[i]] = c.metric.text(v)
 			}
 		}
 	}

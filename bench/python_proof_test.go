@@ -7,3 +7,7 @@ import "testing"
 func TestPythonScenariosProduceFigures(t *testing.T) {
 	testScenarios(t, pythonScenarios())
 }
+
+func TestCrowdScenariosProduceFigures(t *testing.T) {
+	testScenarios(t, crowdScenarios(2, 3))
+}
