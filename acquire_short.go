@@ -3,7 +3,6 @@ package redlatch
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -24,8 +23,8 @@ const (
 	// maxBackgroundJoins limits the joins of a Locker that can outlast their callers.
 	maxBackgroundJoins = 64
 
-	// longQueue is the number of claims ahead from which a wait that runs out shows an overload. Fewer
-	// processes cannot saturate a store, and the queue is fairer to them.
+	// longQueue is the number of claims ahead, for each slot, from which a wait that runs out shows an
+	// overload. Fewer processes cannot saturate a store, and the queue is fairer to them.
 	longQueue = 5
 )
 
@@ -65,11 +64,9 @@ func (r *request) joinInBackground(wait context.Context, claim lease.Claim) (lea
 }
 
 // polls reports whether the request's claim stays out of the store's queue.
-func (r *request) polls() (overloaded bool) {
-	if r.avoidsWrites && !r.noWait && r.o.MaxAttempts == 0 {
-		_, overloaded = r.l.overloaded.Load(r.name)
-	}
-	return overloaded
+func (r *request) polls() bool {
+	_, overloaded := r.l.overloaded.Load(r.name)
+	return overloaded && r.avoidsWrites && !r.noWait && r.o.MaxAttempts == 0
 }
 
 // recordOverload is called after a claim's callers have given up, and marks the lock for overloadTime if the latest
@@ -85,17 +82,11 @@ func (a *attempt) recordOverload(isLate bool) {
 	mark, _ := l.overloaded.Load(name)
 	marked, isMarked := mark.(*lease.Holder)
 	holdsAgain := isMarked && holder.ID != marked.ID && holder.Owner.Host == marked.Owner.Host && holder.Owner.PID == marked.Owner.PID
-	pollingIsFair := last.State == lease.Busy && last.Ahead == 1 && !holdsAgain // mutant: overload-fair
-	queueIsLong := !a.claim.Polls && a.o.Slots == 0 && last.Ahead >= longQueue  // mutant: overload-queue
-	if isLate || queueIsLong || pollingIsFair {                                 // mutant: overload-late
+	nobodyWaits := last.Ahead <= a.claim.Capacity()/a.claim.Weight()
+	pollingIsFair := last.State == lease.Busy && nobodyWaits && !holdsAgain    // mutant: overload-fair
+	queueIsLong := !a.claim.Polls && last.Ahead >= longQueue*max(a.o.Slots, 1) // mutant: overload-queue
+	if isLate || queueIsLong || pollingIsFair {                                // mutant: overload-late
 		l.overloaded.Store(name, holder)
 		time.AfterFunc(overloadTime, func() { l.overloaded.CompareAndDelete(name, holder) }) // mutant: overload-ends
 	}
-}
-
-// refusalPause returns the time until a poller's next call. Polls alone can saturate a store, so they
-// slow down with it.
-func (a *attempt) refusalPause() time.Duration {
-	shortest := minRefusalPause + 8*a.ask.Took // mutant: overload-pause
-	return shortest + rand.N(shortest)
 }

@@ -20,7 +20,7 @@ type briefState struct {
 }
 
 // awaitFirstResponse extends a wait that MaxWait has ended, to at most minCallTimeout. Until the store
-// has queued a shared claim, the lock may be free.
+// has responded to a shared claim, the lock may be free.
 func (w *waiter) awaitFirstResponse() (result, error) {
 	updated := w.queue.pendingResponse()
 	if updated == nil {
@@ -32,7 +32,7 @@ func (w *waiter) awaitFirstResponse() (result, error) {
 }
 
 // pendingResponse returns a channel that the next update of a shared claim closes, or nil if the
-// store has already queued one.
+// store has already responded to one.
 func (q *localQueue) pendingResponse() <-chan struct{} {
 	q.queues.mu.Lock()
 	defer q.queues.mu.Unlock()

@@ -17,7 +17,8 @@ import (
 // the locks unless Config.KeepOnClose is set. It returns once the Locker's goroutines and the
 // Observer's functions have returned. It does not close the store.
 //
-// Close does not wait for work that runs under a lock, as [Locker.Shutdown] does. The next holder
+// Close waits up to a second for the last call of each short wait, in order to withdraw its claim.
+// It does not wait for work that runs under a lock, as [Locker.Shutdown] does. The next holder
 // may overlap with that work, and its Unlock or Do returns ErrLost and ErrClosed.
 //
 // If the store does not respond, Close gives up after about 8 to 13 s however many locks are held,

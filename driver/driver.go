@@ -40,6 +40,7 @@ type Store interface {
 	//
 	// A claim with NoWait, or with SealFail on a sealed lock, is never queued. Join can also return
 	// a *lease.ModeError or lease.ErrQueueFull. With Features.FinalJoin, Final removes a queued claim.
+	// With an error, only the Standing's NoEffect is valid.
 	Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error)
 
 	// Renew extends each claim to at least its TTL from now. The claims are held or, with

@@ -39,12 +39,12 @@ func (s *Store) rememberReaders(v *view, q *lease.Queue, results []joinResult, r
 }
 
 // recallReaders returns the remembered view if all claims are new readers of its lock, or nil.
-func (s *Store) recallReaders(k keyspace, claims []lease.Claim) *view {
+func (s *Store) recallReaders(k keyspace, claims []joinRequest) *view {
 	v := s.readers.Load()
 	if v == nil || v.keys != k || !s.readers.CompareAndSwap(v, nil) {
 		return nil
 	}
-	if slices.ContainsFunc(claims, func(c lease.Claim) bool { return notReader(c) || v.claims[c.ID] != nil || v.tombstones[c.ID] }) {
+	if slices.ContainsFunc(claims, func(c joinRequest) bool { return notReader(c.Claim) || v.claims[c.ID] != nil || v.tombstones[c.ID] }) {
 		return nil
 	}
 	v.now = time.Now()

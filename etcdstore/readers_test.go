@@ -29,7 +29,7 @@ func TestBatchesOfReadersShareOneRead(t *testing.T) {
 	joinTwo := func(name string, want lease.State) []lease.Claim {
 		t.Helper()
 		claims := []lease.Claim{reader(), reader()}
-		results, err := s.joinBatch(testContext(t), s.keyspace(name), claims)
+		results, err := s.joinBatch(testContext(t), s.keyspace(name), []joinRequest{wanted(claims[0]), wanted(claims[1])})
 		check(t, err)
 		for _, r := range results {
 			if r.State != want {

@@ -49,7 +49,7 @@ type Store struct {
 	keepAlives *streamPool
 	waiting    waitlist.List
 
-	joins           *batch.Batcher[keyspace, lease.Claim, joinResult]
+	joins           *batch.Batcher[keyspace, joinRequest, joinResult]
 	leaves          *batch.Batcher[keyspace, leaveRequest, lease.Standing]
 	reads, polls    *batch.Batcher[keyspace, struct{}, *view]
 	retentionGrants *batch.Batcher[time.Duration, struct{}, clientv3.LeaseID]

@@ -130,9 +130,10 @@ func (q *Queue) Join(c Claim, now time.Time) (Standing, error) {
 	if err != nil {
 		return Standing{}, err
 	}
-	if !fits {
+	// Stores rely on an unused Queue to accept any claim.
+	isAbandoned := q.Used() && c.Abandoned != nil && c.Abandoned() // mutant: abandoned-not-queued
+	if !fits || isAbandoned {
 		failsOnSeal := c.OnSeal == SealFail && q.seal.Closed()
-		isAbandoned := c.Abandoned != nil && c.Abandoned() // mutant: abandoned-not-queued
 		if c.NoWait || failsOnSeal || isAbandoned {
 			return q.busy(), nil
 		}
@@ -148,8 +149,8 @@ func (q *Queue) Join(c Claim, now time.Time) (Standing, error) {
 	}
 	i := q.place(&e)
 	followsWaiter := i > 0 && !q.Claims[i-1].Held()
-	willBeFree := len(q.Claims) == 1 && q.Claims[0].excludes() // other holders can be replaced one by one
-	if c.Polls && (followsWaiter || willBeFree) {              // mutant: poller-first
+	losesNoTurn := i == len(q.Claims) && i > 0 && q.Claims[0].Mode != Shared // readers can keep a lock forever
+	if c.Polls && !fits && (followsWaiter || losesNoTurn) { // mutant: poller-first
 		return q.busy(), nil
 	}
 	q.Last, q.Claims = ticket, slices.Insert(q.Claims, i, e)

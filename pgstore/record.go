@@ -100,7 +100,6 @@ func parse(name string, clock, at int64, last uint64, text string) (*record, err
 	case j.Form < 1:
 		return nil, r.misplaced(errors.New("missing format version"))
 	}
-	r.queue.Claims = slices.Grow(r.queue.Claims, len(j.Claims))
 	for _, c := range j.Claims {
 		if err := r.add(c); err != nil {
 			return nil, r.misplaced(err)

@@ -144,7 +144,7 @@ var queueMutants = []Mutant{
 	},
 	{
 		Name: "in a crowd, a poller is queued behind a lone holder",
-		Mark: "poller-first", Old: "|| willBeFree", New: "|| (willBeFree && false)",
+		Mark: "poller-first", Old: "|| losesNoTurn", New: "|| (losesNoTurn && false)",
 		Dir: ".", Run: "TestPollingContinuesOnlyWhileItIsFair",
 	},
 	{
@@ -174,7 +174,7 @@ var queueMutants = []Mutant{
 	},
 	{
 		Name: "in a crowd, polling continues beside queued waiters",
-		Mark: "overload-fair", Old: " && last.Ahead == 1", New: "",
+		Mark: "overload-fair", Old: " && nobodyWaits", New: " && (nobodyWaits || true)",
 		Dir: ".", Run: "TestPollingContinuesOnlyWhileItIsFair",
 	},
 	{
@@ -206,5 +206,10 @@ var queueMutants = []Mutant{
 		Name: "in a crowd, a join without effect on the primary keeps its local lock",
 		Mark: "no-effect-fallback", Old: "st.NoEffect = false", New: "",
 		Dir: "degrade", Run: "Test",
+	},
+	{
+		Name: "in a crowd, etcd adds a claim that has reported no effect",
+		Mark: "no-effect-etcd", Old: "!c.include()", New: "!c.include() && false",
+		Dir: "etcdstore", Run: "TestBatchOmitsAClaimWhoseCallerGaveUp",
 	},
 }
