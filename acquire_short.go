@@ -1,6 +1,7 @@
 package redlatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -75,8 +76,8 @@ func (r *request) polls() bool {
 // A poller extends the mark only while polling is fair. It is not if others wait in the queue, or if
 // the process that held the lock at the latest mark has acquired it again.
 func (a *attempt) recordOverload(isLate bool) {
-	l, name, last, holder := a.l, a.name, a.ask.Last, a.ask.Last.Holder
-	if !a.avoidsWrites || holder == nil {
+	l, name, last, holder := a.l, a.name, a.ask.Last, cmp.Or(a.ask.Last.Holder, new(lease.Holder)) // a seal has no holder
+	if !a.avoidsWrites || last.Ahead == 0 {
 		return
 	}
 	mark, _ := l.overloaded.Load(name)

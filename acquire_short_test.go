@@ -270,6 +270,21 @@ func TestWhichWaitsStayOutOfTheQueue(t *testing.T) {
 	}
 }
 
+func TestCrowdThatWaitsForASealOverloadsTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 1)
+		must(c.store.Leave(t.Context(), "x", c.claims[0], 0, lease.Seal{For: time.Hour}))
+		for pid := range 5 {
+			c.join(pid + 2)
+		}
+		for _, polls := range []bool{false, true} {
+			if _, err := c.l.Lock(t.Context(), "x", shortOptions); !errors.Is(err, redlatch.ErrSealed) || (c.seen.polls.Load() > 0) != polls {
+				t.Errorf("got %v after %d polls", err, c.seen.polls.Load())
+			}
+		}
+	})
+}
+
 func TestTryLockOnAnOverloadedLockDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, start := newCrowdedLock(t, 5), time.Now()

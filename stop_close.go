@@ -15,10 +15,10 @@ import (
 
 // Close fails waiting calls with ErrClosed, cancels the contexts of all held locks, and releases
 // the locks unless Config.KeepOnClose is set. It returns once the Locker's goroutines and the
-// Observer's functions have returned. It does not close the store.
+// Observer's functions have returned. It does not close the store. The last call of a wait that was
+// shorter than a second can delay it by a second.
 //
-// Close waits up to a second for the last call of each short wait, in order to withdraw its claim.
-// It does not wait for work that runs under a lock, as [Locker.Shutdown] does. The next holder
+// Close does not wait for work that runs under a lock, as [Locker.Shutdown] does. The next holder
 // may overlap with that work, and its Unlock or Do returns ErrLost and ErrClosed.
 //
 // If the store does not respond, Close gives up after about 8 to 13 s however many locks are held,
