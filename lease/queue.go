@@ -150,7 +150,7 @@ func (q *Queue) Join(c Claim, now time.Time) (Standing, error) {
 	i := q.place(&e)
 	followsWaiter := i > 0 && !q.Claims[i-1].Held()
 	losesNoTurn := i == len(q.Claims) && i > 0 && q.Claims[0].Mode != Shared // readers can keep a lock forever
-	if c.Polls && !fits && (followsWaiter || losesNoTurn) { // mutant: poller-first
+	if c.Polls && !fits && (followsWaiter || losesNoTurn) {                  // mutant: poller-first
 		return q.busy(), nil
 	}
 	q.Last, q.Claims = ticket, slices.Insert(q.Claims, i, e)
