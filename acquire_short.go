@@ -20,14 +20,12 @@ import (
 //
 // See decisions/0048.
 
-const (
-	// maxBackgroundJoins limits the joins of a Locker that can outlast their callers.
-	maxBackgroundJoins = 64
+// maxBackgroundJoins limits the joins of a Locker that can outlast their callers.
+const maxBackgroundJoins = 64
 
-	// longQueue is the number of claims ahead, for each slot, from which a wait that runs out shows an
-	// overload. Fewer processes cannot saturate a store, and the queue is fairer to them.
-	longQueue = 5
-)
+// longQueue is the number of claims ahead, for each slot, from which a wait that runs out shows an
+// overload. Fewer processes cannot saturate a store, and the queue is fairer to them.
+const longQueue = 5
 
 // isShort reports whether the request gives up within shortWait.
 func (r *request) isShort() bool {
@@ -42,7 +40,7 @@ func (r *request) joinsInBackground(wait context.Context) bool {
 }
 
 // joinInBackground returns the result of a join, or an error when wait ends. The join then has
-// shortWait to finish, and its result goes to withdraw.
+// half of shortWait to finish, and its result goes to withdraw.
 func (r *request) joinInBackground(wait context.Context, claim lease.Claim) (lease.Standing, error) {
 	l, name, result := r.l, r.name, make(chan driver.Outcome, 1)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(wait), lease.CallTimeout)
@@ -58,7 +56,7 @@ func (r *request) joinInBackground(wait context.Context, claim lease.Claim) (lea
 		cancel()
 		return out.Standing, out.Err
 	case <-wait.Done():
-		time.AfterFunc(shortWait, cancel) // mutant: background-time
+		time.AfterFunc(shortWait/2, cancel) // mutant: background-time
 		r.unfinishedJoin = result
 		return lease.Standing{}, &driver.Fault{Err: wait.Err(), Crowded: claim.Polls && errors.Is(wait.Err(), context.DeadlineExceeded)}
 	}
@@ -84,9 +82,9 @@ func (a *attempt) recordOverload(isLate bool) {
 	marked, isMarked := mark.(*lease.Holder)
 	holdsAgain := isMarked && holder.ID != marked.ID && holder.Owner.Host == marked.Owner.Host && holder.Owner.PID == marked.Owner.PID
 	nobodyWaits := last.Ahead <= a.claim.Capacity()/a.claim.Weight()
-	pollingIsFair := last.State == lease.Busy && nobodyWaits && !holdsAgain    // mutant: overload-fair
-	queueIsLong := !a.claim.Polls && last.Ahead >= longQueue*max(a.o.Slots, 1) // mutant: overload-queue
-	if isLate || queueIsLong || pollingIsFair {                                // mutant: overload-late
+	pollingIsFair := a.claim.Polls && last.State == lease.Busy && nobodyWaits && !holdsAgain // mutant: overload-fair
+	queueIsLong := !a.claim.Polls && last.Ahead >= longQueue*max(a.o.Slots, 1)               // mutant: overload-queue
+	if (isLate && last.Ahead > 1) || queueIsLong || pollingIsFair {                          // mutant: overload-late
 		l.overloaded.Store(name, holder)
 		time.AfterFunc(overloadTime, func() { l.overloaded.CompareAndDelete(name, holder) }) // mutant: overload-ends
 	}

@@ -113,7 +113,7 @@ func TestJoinOutlastsAShortWait(t *testing.T) {
 					if s.cutShort.Load() != tt.cutShort || s.leaves.Load() != tt.leaves || claims != wantClaims {
 						t.Errorf("%d joins were cut short, %d withdrawn, and %d claims remain", s.cutShort.Load(), s.leaves.Load(), claims)
 					}
-					if took := time.Since(start); took > 100*ms+time.Second {
+					if took := time.Since(start); took > 600*ms {
 						t.Errorf("the Locker closed after %v", took)
 					}
 				})
@@ -145,11 +145,24 @@ func TestJoinEndsWithItsCaller(t *testing.T) {
 	}
 }
 
+// The command does this to tell a slow store from an outage.
+func TestTryLockAfterATimeoutAcquiresAFreeLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowJoins(memstore.New())
+		s.after.Store(int64(300 * ms))
+		l := locker(t, s, redlatch.Config{})
+		_, err := l.Lock(t.Context(), "x", shortOptions)
+		mustBe(t, err, redlatch.ErrUnavailable)
+		_, err = l.TryLock(t.Context(), "x", redlatch.Options{})
+		mustBe(t, err, nil)
+	})
+}
+
 func TestBackgroundJoinsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const callers, limit = 100, 64
 		s := newSlowJoins(memstore.New())
-		s.after.Store(int64(500 * ms))
+		s.after.Store(int64(400 * ms))
 		l := locker(t, s, redlatch.Config{})
 		for range 2 {
 			var calls sync.WaitGroup
@@ -311,6 +324,39 @@ func TestLateResponseMarksTheLockAsOverloaded(t *testing.T) {
 		_, err := c.l.Lock(ctx, "x", shortOptions)
 		mustBe(t, err, context.Canceled)
 		mustNotBe(t, err, redlatch.ErrUnavailable)
+	})
+}
+
+func TestLateResponseWithoutAWaiterShowsNoOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 1)
+		c.seen.before.Store(int64(150 * ms))
+		_, err := c.l.Lock(t.Context(), "x", shortOptions)
+		mustBe(t, err, redlatch.ErrUnavailable)
+		time.Sleep(100 * ms)
+		c.seen.before.Store(0)
+		if queued := c.mustGiveUp(shortOptions); !queued {
+			t.Error("the next wait was not queued")
+		}
+	})
+}
+
+// A shared claim has no deadline, so one of its polls can take a call's full time.
+func TestSlowPollDoesNotDelayTheNextForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 5)
+		c.seen.after.Store(int64(time.Second))
+		for range 2 {
+			startLock(t.Context(), c.l, shortOptions)
+			synctest.Wait()
+		}
+		patient := startLock(t.Context(), c.l, redlatch.Options{})
+		c.seen.after.Store(0)
+		c.keep(0)
+		start := time.Now()
+		if err := (<-patient).err; err != nil || time.Since(start) > 1500*ms {
+			t.Errorf("got %v after %v", err, time.Since(start))
+		}
 	})
 }
 

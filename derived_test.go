@@ -183,6 +183,7 @@ func TestResetClearsTheAttemptOfAnEarlierRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, want := range []bool{true, false} {
+			synctest.Wait() // a quorum's last server can lag behind the previous call
 			if cleared, err := once.Reset(t.Context(), l, "x", dayWindow, time.Now()); cleared != want || err != nil {
 				t.Errorf("Reset = %t, %v; want %t", cleared, err, want)
 			}

@@ -234,7 +234,7 @@ func storeError(ctx context.Context, err error) error {
 		kind = ErrConflict
 	case !errors.As(err, &fault):
 	case fault.Crowded:
-		err = fmt.Errorf("it is busy with competing calls: %w; the lock or this process is overloaded, so wait longer or use fewer callers", err)
+		err = fmt.Errorf("it is busy with competing calls: %w; the lock or this process is overloaded, so allow more time or use fewer callers", err)
 	case fault.Kind == driver.Denied:
 		kind = ErrDenied
 	case fault.Kind == driver.Misplaced:

@@ -138,8 +138,8 @@ func (d *database) mustSettle(t *testing.T) {
 	}
 }
 
-// Patient callers get about 65 holds a second.
-const minCrowdRate = 40
+// Patient callers get about 65 holds a second. Random pauses make a crowd's rate vary from 35 to 100.
+const minPatientRate, minCrowdRate = 40, 15
 
 func TestCrowdOfProcessesWithShortWaitsIsServed(t *testing.T) {
 	const wait = 100 * time.Millisecond
@@ -156,7 +156,7 @@ func TestCrowdOfProcessesWithShortWaitsIsServed(t *testing.T) {
 				rate := c.servedInASecond()
 				stop()
 				t.Logf("%d holds a second; %d of %d calls failed", rate, c.failed.Load(), c.calls.Load())
-				if rate < minCrowdRate || c.failed.Load() > c.calls.Load()/5 {
+				if rate < minCrowdRate || c.failed.Load() > c.calls.Load()/10 {
 					t.Error("the crowd is not served")
 				}
 				d.mustSettle(t)
@@ -185,7 +185,7 @@ func TestOutageLeavesNoBacklog(t *testing.T) {
 				for range q.Tombstones() {
 					tombstones++
 				}
-				if rate < minCrowdRate || tombstones > 2*c.processes {
+				if rate < minPatientRate || tombstones > 2*c.processes {
 					t.Errorf("after the outage: %d holds a second, and %d tombstones", rate, tombstones)
 				}
 				d.mustSettle(t)
@@ -204,7 +204,7 @@ func TestWaitersFarBackPollRarely(t *testing.T) {
 		readsPerHold := (d.loads.Load() - before) / max(rate, 1)
 		stop()
 		t.Logf("%d holds a second, with %d reads each", rate, readsPerHold)
-		if rate < minCrowdRate || readsPerHold > 20 {
+		if rate < minPatientRate || readsPerHold > 20 {
 			t.Error("the waiters poll too often or too late")
 		}
 	})

@@ -159,7 +159,7 @@ var queueMutants = []Mutant{
 	},
 	{
 		Name: "in a crowd, a background join delays Close",
-		Mark: "background-time", Old: "shortWait", New: "time.Hour",
+		Mark: "background-time", Old: "shortWait/2", New: "time.Hour",
 		Dir: ".", Run: "TestJoinOutlastsAShortWait",
 	},
 	{
@@ -184,7 +184,7 @@ var queueMutants = []Mutant{
 	},
 	{
 		Name: "in a crowd, a late response shows no overload",
-		Mark: "overload-late", Old: "isLate ||", New: "",
+		Mark: "overload-late", Old: "isLate &&", New: "false &&",
 		Dir: ".", Run: "TestLateResponseMarks",
 	},
 	{
@@ -194,7 +194,7 @@ var queueMutants = []Mutant{
 	},
 	{
 		Name: "in a crowd, polls ignore a slow store",
-		Mark: "overload-pause", Old: " + 8*a.ask.Took", New: "",
+		Mark: "overload-pause", Old: "+8*a.ask.Took", New: "",
 		Dir: ".", Run: "TestPollsSlowDownWithTheStore",
 	},
 	{
@@ -211,5 +211,10 @@ var queueMutants = []Mutant{
 		Name: "in a crowd, etcd adds a claim that has reported no effect",
 		Mark: "no-effect-etcd", Old: "!c.include()", New: "!c.include() && false",
 		Dir: "etcdstore", Run: "TestBatchOmitsAClaimWhoseCallerGaveUp",
+	},
+	{
+		Name: "in a crowd, TryLock is refused by an abandoned join of its own Locker",
+		Mark: "background-try", Old: "ok &&", New: "ok && false &&",
+		Dir: ".", Run: "TestTryLockAfterATimeoutAcquiresAFreeLock",
 	},
 }

@@ -39,7 +39,7 @@ The result can be out of date immediately. To act only while a lock is free, acq
 		ValidArgsFunction: a.CompleteNames,
 		RunE: func(_ *cobra.Command, args []string) error {
 			a.ReadOnly = true
-			return a.WithName(args[0], redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+			return a.WithLocker(redlatch.Config{}, a.ForName(args[0], func(ctx context.Context, locks *redlatch.Locker, store string) error {
 				s, err := a.Lookup(ctx, locks, args[0])
 				if err != nil {
 					return err
@@ -51,7 +51,7 @@ The result can be out of date immediately. To act only while a lock is free, acq
 					a.ExitCode = codeFree
 				}
 				return nil
-			})
+			}))
 		},
 	}
 }

@@ -53,27 +53,31 @@ func (a *App) withStore(cfg redlatch.Config, f func(*redlatch.Locker, *Store) er
 	return a.StoreError(f(locks, store), store.Name)
 }
 
-// WithName is WithLocker for a command about one lock or job. It first calls RejectPattern.
-func (a *App) WithName(name string, cfg redlatch.Config, f LockerFunc) error {
-	return a.WithLocker(cfg, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+// ForName returns f for a command about one lock or job. It first calls RejectPattern.
+func (a *App) ForName(name string, f LockerFunc) LockerFunc {
+	return func(ctx context.Context, locks *redlatch.Locker, store string) error {
 		if err := a.RejectPattern(ctx, locks, name); err != nil {
 			return err
 		}
 		return f(ctx, locks, store)
-	})
+	}
 }
 
 // WithDetachedLocker is like WithLocker, for locks that outlive this process.
 func (a *App) WithDetachedLocker(cfg redlatch.Config, f func(locks *redlatch.Locker, store *Store) error) error {
 	a.Detached, cfg.KeepOnClose = true, true
 	return a.withStore(cfg, func(locks *redlatch.Locker, store *Store) error {
-		defer func() {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			defer cancel()
-			_ = locks.Close(ctx) // remaining claims expire
-		}()
+		defer CloseBriefly(locks)
 		return f(locks, store)
 	})
+}
+
+// CloseBriefly closes locks before the process exits. It allows half a second for the last join of a
+// short wait, and a second for the withdrawal.
+func CloseBriefly(locks *redlatch.Locker) {
+	ctx, cancel := context.WithTimeout(context.Background(), 1500*time.Millisecond)
+	defer cancel()
+	_ = locks.Close(ctx) // remaining claims expire
 }
 
 // StoreError adds the store's name and a specific hint to an unavailable or denied error.
