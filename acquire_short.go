@@ -68,23 +68,22 @@ func (r *request) polls() bool {
 	return overloaded && r.avoidsWrites && !r.noWait && r.o.MaxAttempts == 0
 }
 
-// recordOverload is called after a claim's callers have given up, and marks the lock for overloadTime if the latest
-// response shows a crowd. isLate is set if that response arrived after the end of the wait.
+// recordOverload is called after a claim's callers have given up, and marks the lock for overloadTime
+// if the attempt has found a crowd. isLate is set if the latest response arrived after the end of the wait.
 //
-// A poller extends the mark only while polling is fair. It is not if others wait in the queue, or if
-// the process that held the lock at the latest mark has acquired it again.
+// A poller extends the mark only while polling is fair. It is not if the wait had time for only one
+// call, if others wait in the queue, or if the process that held the lock at the latest mark has
+// acquired it again.
 func (a *attempt) recordOverload(isLate bool) {
 	l, name, last, holder := a.l, a.name, a.ask.Last, cmp.Or(a.ask.Last.Holder, new(lease.Holder)) // a seal has no holder
-	if !a.avoidsWrites || last.Ahead == 0 {
-		return
-	}
 	mark, _ := l.overloaded.Load(name)
 	marked, isMarked := mark.(*lease.Holder)
 	holdsAgain := isMarked && holder.ID != marked.ID && holder.Owner.Host == marked.Owner.Host && holder.Owner.PID == marked.Owner.PID
-	nobodyWaits := last.Ahead <= a.claim.Capacity()/a.claim.Weight()
-	pollingIsFair := a.claim.Polls && last.State == lease.Busy && nobodyWaits && !holdsAgain // mutant: overload-fair
-	queueIsLong := !a.claim.Polls && last.Ahead >= longQueue*max(a.o.Slots, 1)               // mutant: overload-queue
-	if (isLate && last.Ahead > 1) || queueIsLong || pollingIsFair {                          // mutant: overload-late
+	nobodyWaits := last.State == lease.Busy && last.Ahead <= a.claim.Capacity()/a.claim.Weight()
+	pollingIsFair := isMarked && a.ask.Looks > 1 && nobodyWaits && !holdsAgain                 // mutant: overload-fair
+	queueIsLong := !a.claim.Polls && last.Ahead >= longQueue*max(a.o.Slots, 1)                 // mutant: overload-queue
+	storeIsBusy := (isLate && last.Ahead > 0) || (!a.claim.Polls && driver.Crowded(a.failure)) // mutant: overload-late
+	if a.avoidsWrites && (storeIsBusy || queueIsLong || pollingIsFair) {
 		l.overloaded.Store(name, holder)
 		time.AfterFunc(overloadTime, func() { l.overloaded.CompareAndDelete(name, holder) }) // mutant: overload-ends
 	}

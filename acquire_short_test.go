@@ -327,16 +327,33 @@ func TestLateResponseMarksTheLockAsOverloaded(t *testing.T) {
 	})
 }
 
-func TestLateResponseWithoutAWaiterShowsNoOverload(t *testing.T) {
+func TestDistantStoreIsNotOverloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowdedLock(t, 1)
-		c.seen.before.Store(int64(150 * ms))
-		_, err := c.l.Lock(t.Context(), "x", shortOptions)
-		mustBe(t, err, redlatch.ErrUnavailable)
-		time.Sleep(100 * ms)
-		c.seen.before.Store(0)
-		if queued := c.mustGiveUp(shortOptions); !queued {
-			t.Error("the next wait was not queued")
+		s := newSlowJoins(memstore.New())
+		s.after.Store(int64(150 * ms))
+		l := locker(t, s, redlatch.Config{})
+		for range 2 {
+			_, err := l.Lock(t.Context(), "x", shortOptions)
+			if !errors.Is(err, redlatch.ErrUnavailable) || driver.Crowded(err) {
+				t.Errorf("got %v", err)
+			}
+			time.Sleep(100 * ms)
+		}
+	})
+}
+
+// A store on this host has no late responses.
+func TestBusyStoreMarksTheLockAsOverloaded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &slowJoins{Store: onJoin(memstore.New(), func(ctx context.Context, _ int64, _ func() error) error {
+			<-ctx.Done()
+			return &driver.Fault{Err: ctx.Err(), Crowded: true}
+		})}
+		l := locker(t, s, redlatch.Config{})
+		for _, polls := range []bool{false, true} {
+			if _, err := l.Lock(t.Context(), "x", shortOptions); !driver.Crowded(err) || (s.polls.Load() > 0) != polls {
+				t.Errorf("got %v after %d polls", err, s.polls.Load())
+			}
 		}
 	})
 }
@@ -400,10 +417,11 @@ func TestPollingContinuesOnlyWhileItIsFair(t *testing.T) {
 		step   func(c *crowdedLock, round int)
 		queued bool
 	}{
-		"one long hold":                  {step: func(c *crowdedLock, _ int) { c.keep(1) }},
-		"a crowd of pollers":             {step: func(c *crowdedLock, round int) { c.join(10 + round); c.keep(1) }},
-		"one process that acquires anew": {step: func(c *crowdedLock, _ int) { c.join(10); c.keep(1) }, queued: true},
-		"others wait in the queue":       {step: func(*crowdedLock, int) {}, queued: true},
+		"one long hold":                     {step: func(c *crowdedLock, _ int) { c.keep(1) }},
+		"a crowd of pollers":                {step: func(c *crowdedLock, round int) { c.join(10 + round); c.keep(1) }},
+		"one process that acquires anew":    {step: func(c *crowdedLock, _ int) { c.join(10); c.keep(1) }, queued: true},
+		"a store too distant for two polls": {step: func(c *crowdedLock, _ int) { c.keep(1); c.seen.after.Store(int64(20 * ms)) }, queued: true},
+		"others wait in the queue":          {step: func(*crowdedLock, int) {}, queued: true},
 	} {
 		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
