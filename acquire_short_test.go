@@ -342,17 +342,27 @@ func TestDistantStoreIsNotOverloaded(t *testing.T) {
 	})
 }
 
+// A busyStore reports at a join's deadline that it is busy.
+type busyStore struct {
+	driver.Store
+
+	polls atomic.Bool // of the latest claim
+}
+
+func (s *busyStore) Join(ctx context.Context, _ string, c lease.Claim) (lease.Standing, error) {
+	s.polls.Store(c.Polls)
+	<-ctx.Done()
+	return lease.Standing{}, &driver.Fault{Err: ctx.Err(), Crowded: true}
+}
+
 // A store on this host has no late responses.
 func TestBusyStoreMarksTheLockAsOverloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &slowJoins{Store: onJoin(memstore.New(), func(ctx context.Context, _ int64, _ func() error) error {
-			<-ctx.Done()
-			return &driver.Fault{Err: ctx.Err(), Crowded: true}
-		})}
+		s := &busyStore{Store: memstore.New()}
 		l := locker(t, s, redlatch.Config{})
 		for _, polls := range []bool{false, true} {
-			if _, err := l.Lock(t.Context(), "x", shortOptions); !driver.Crowded(err) || (s.polls.Load() > 0) != polls {
-				t.Errorf("got %v after %d polls", err, s.polls.Load())
+			if _, err := l.Lock(t.Context(), "x", shortOptions); !driver.Crowded(err) || s.polls.Load() != polls {
+				t.Errorf("got %v; the claim polled: %t", err, s.polls.Load())
 			}
 		}
 	})
