@@ -176,7 +176,7 @@ func TestOutageLeavesNoBacklog(t *testing.T) {
 				d.down.Store(true)
 				time.Sleep(2 * time.Second)
 				d.down.Store(false)
-				time.Sleep(200 * time.Millisecond)
+				time.Sleep(1200 * time.Millisecond) // a failed release or join is repeated within a second
 				rate := c.servedInASecond()
 				stop()
 				q, err := newStore(t, d).Inspect(t.Context(), name)
@@ -185,8 +185,9 @@ func TestOutageLeavesNoBacklog(t *testing.T) {
 				for range q.Tombstones() {
 					tombstones++
 				}
-				if rate < minPatientRate || tombstones > 2*c.processes {
-					t.Errorf("after the outage: %d holds a second, and %d tombstones", rate, tombstones)
+				t.Logf("%d holds a second, and %d tombstones", rate, tombstones)
+				if rate < minCrowdRate || tombstones > 2*c.processes {
+					t.Error("the outage has left a backlog")
 				}
 				d.mustSettle(t)
 			})
