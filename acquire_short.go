@@ -34,9 +34,11 @@ func (r *request) isShort() bool {
 }
 
 // joinsInBackground is false for a store on this host, which finishes every write that it has begun.
+// It is also false if the join has ample time, because the store's error then explains its timeout.
 func (r *request) joinsInBackground(wait context.Context) bool {
-	isRemote := !r.l.features.HostOnly && !r.l.features.ProcessOnly
-	return r.avoidsWrites && isRemote && wait.Err() == nil && r.l.backgroundJoins.Load() < maxBackgroundJoins // mutant: background-limit
+	end, _ := wait.Deadline() // a shared claim has none, but can end at any time
+	mayBeCutShort := wait.Err() == nil && time.Until(end) < shortWait/2 && !r.l.features.HostOnly && !r.l.features.ProcessOnly
+	return r.avoidsWrites && mayBeCutShort && r.l.backgroundJoins.Load() < maxBackgroundJoins // mutant: background-limit
 }
 
 // joinInBackground returns the result of a join, or an error when wait ends. The join then has

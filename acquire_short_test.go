@@ -128,6 +128,7 @@ func TestJoinEndsWithItsCaller(t *testing.T) {
 		wait     time.Duration
 	}{
 		"a long wait":               {func(s driver.Store) driver.Store { return remote{s} }, 2 * time.Second},
+		"a wait with ample time":    {func(s driver.Store) driver.Store { return remote{s} }, 900 * ms},
 		"a store in this process":   {func(s driver.Store) driver.Store { return s }, 100 * ms},
 		"a store with a final join": {func(s driver.Store) driver.Store { return finalStore{Store: remote{s}} }, 100 * ms},
 		"a store without a queue":   {func(s driver.Store) driver.Store { return unqueued{remote{s}} }, 100 * ms},
