@@ -11,3 +11,8 @@ def example(page: str, containing: str = "", language: str = "python") -> str:
     blocks = re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
     [block] = [block for block in blocks if containing in block]
     return block
+
+
+def recipe(file: str) -> str:
+    """Return the source of a module in examples/recipes."""
+    return (REPOSITORY / "examples" / "recipes" / file).read_text(encoding="utf-8")

@@ -49,6 +49,14 @@ def send_report():
     record("report")
 
 
+def send_invoices() -> None:
+    record("invoices")
+
+
+async def build_index() -> None:
+    await asyncio.to_thread(record, "index")
+
+
 def reindex(catalog_id):
     """Read the catalog, which is a file, and then write it to the index."""
     version = Path(f"catalog-{catalog_id}").read_text()

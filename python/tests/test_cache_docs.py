@@ -1,4 +1,4 @@
-"""Runs the examples of docs/python/cache.md."""
+"""Runs the examples that docs/python/cache.md shows or links to."""
 
 import json
 import subprocess
@@ -29,7 +29,7 @@ def test_first_example():
 
 
 def test_fastapi_caches_models_by_search_text():
-    source = pages.example(PAGE, "FastAPI()").replace(
+    source = pages.recipe("search.py").replace(
         "    return [Product(", "    __import__('shop').record('query')\n    return [Product("
     )
     recipes.write("search.py", source)
@@ -45,7 +45,7 @@ def test_fastapi_caches_models_by_search_text():
 
 
 def test_workers_share_one_refresh_of_a_token(start, name, redis_url, tmp_path):
-    recipes.write("tokens.py", pages.example(PAGE, "oauth_token"))
+    recipes.write("tokens.py", pages.recipe("tokens.py"))
     program = f"""
         os.chdir({str(tmp_path)!r})
         from tokens import oauth_token
@@ -69,7 +69,7 @@ def test_workers_share_one_refresh_of_a_token(start, name, redis_url, tmp_path):
 @pytest.mark.parametrize("account", [7, "https://id.example/東京 "])
 def test_rejections_of_one_token_cause_one_refresh(account):
     tokens = {}
-    exec(pages.example(PAGE, "oauth_token"), tokens)
+    exec(pages.recipe("tokens.py"), tokens)
 
     def replace(rejected):
         tokens["discard_token"](account, rejected)

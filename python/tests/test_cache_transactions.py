@@ -119,7 +119,7 @@ def test_sqlalchemy_commits_or_reports_the_failure(savepoint, postgres_url, stal
 def test_documented_savepoint_keeps_the_writes(
     driver, postgres_url, stale_cache, caplog, monkeypatch
 ):
-    monkeypatch.setitem(sys.modules, "search", types.SimpleNamespace(cache=stale_cache))
+    monkeypatch.setitem(sys.modules, "shop", types.SimpleNamespace(cache=stale_cache))
     example = {}
     exec(pages.example("docs/python/cache.md", "begin_nested"), example)
 

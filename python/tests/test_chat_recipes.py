@@ -1,4 +1,4 @@
-"""Runs the asyncio recipes of docs/python/chats.md. test_message_recipes.py has the debounce."""
+"""Runs the asyncio recipes for chats. test_message_recipes.py has the debounce."""
 
 import asyncio
 import gc
@@ -33,7 +33,7 @@ def store(environment, monkeypatch, name, store_url):
 def load(file, reply, client=redlatch):
     """Return a recipe that calls reply. With its own client, it acts as another process."""
     recipe = types.ModuleType(file)
-    exec(pages.example("docs/python/chats.md", f"# {file}"), vars(recipe))
+    exec(pages.recipe(file), vars(recipe))
     recipe.shop = types.SimpleNamespace(reply_async=reply)
     recipe.redlatch = types.SimpleNamespace(
         escape=redlatch.escape,

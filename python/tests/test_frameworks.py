@@ -14,6 +14,7 @@ import pytest
 import redis
 import rq
 
+import pages
 import recipes
 import redlatch
 import shop
@@ -32,6 +33,11 @@ from celery.concurrency.asynpool import AsynPool
 AsynPool.timers = property(lambda pool: {pool.maintain_pool: 0.1})
 for export_id in 1, 2, 3:
     exports.request_export(export_id)
+"""
+
+RECORD_OUTCOMES = """
+app.Task.on_retry = lambda *_: shop.record("retried")
+app.Task.on_success = lambda *_: shop.record("succeeded")
 """
 
 pytestmark = pytest.mark.usefixtures("project")
@@ -92,11 +98,62 @@ def test_fastapi_scheduler_survives_faults(monkeypatch, restartable_redis):
     assert all(len(set(shop.recorded(term.name))) == 1 for term in terms)
 
 
+@pytest.mark.proof
+def test_startup_work_succeeds_once_for_each_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    def is_serving(port: int) -> bool:
+        try:
+            return recipes.request(port, "GET", "/docs")[0] == 200
+        except ConnectionError:
+            return False
+
+    worker = "uvicorn --fd {fd} indexed_api:app"
+    monkeypatch.setenv("RELEASE", "v1")
+    with ExitStack() as workers:
+        with shop.blocked("index"):
+            ports = [workers.enter_context(serving(worker)) for _ in range(3)]
+            until(lambda: shop.recorded("index") and len(redlatch.who("index@v1").waiters) == 2)
+            [builder] = shop.recorded("index")
+            os.kill(builder, signal.SIGKILL)
+        assert sum(map(is_serving, ports)) == 2
+    assert len(shop.recorded("index")) == 2  # the killed run, and the one that took over
+
+    for release, runs in ("v1", 2), ("v2", 3):
+        monkeypatch.setenv("RELEASE", release)
+        with serving(worker) as port:
+            assert is_serving(port)
+        assert len(shop.recorded("index")) == runs
+
+
+@pytest.mark.proof
+@pytest.mark.parametrize("first_is_killed", [False, True])
+def test_second_delivery_runs_only_if_the_first_fails(
+    first_is_killed: bool, monkeypatch: pytest.MonkeyPatch, name: str, redis_url: str
+) -> None:
+    monkeypatch.setenv("CELERY_BROKER_URL", redis_url)
+    recipes.append("invoices.py", RECORD_OUTCOMES)
+    worker = f"celery --app invoices worker --queues {name} -c 2 --without-mingle --without-gossip"
+    runs, successes = (2, 1) if first_is_killed else (1, 2)
+    with running(worker), celery.Celery(set_as_current=False) as app:
+        with shop.blocked("invoices"):
+            first = app.send_task("invoices.send_invoices", queue=name)
+            until(lambda: shop.recorded("invoices"))
+            app.send_task("invoices.send_invoices", queue=name, task_id=first.id)
+            until(lambda: shop.recorded("retried"))
+            if first_is_killed:
+                os.kill(shop.recorded("invoices")[0], signal.SIGKILL)
+        until(lambda: len(shop.recorded("succeeded")) == successes)
+        assert len(shop.recorded("invoices")) == runs
+
+        app.send_task("invoices.send_invoices", queue=name)  # another task is not a duplicate
+        until(lambda: len(shop.recorded("invoices")) == runs + 1)
+
+
 def test_celery_handoff_survives_retries_and_a_killed_worker(monkeypatch, name, redis_url):
     monkeypatch.setenv("CELERY_BROKER_URL", redis_url)
     recipes.append(
         "tasks.py", f"app.conf.update(task_default_queue={name!r}, worker_lost_wait=0.1)"
     )
+    recipes.write("exports.py", pages.recipe("exports.py"))
     recipes.append("exports.py", "export.default_retry_delay = 0")
     recipes.write("startup.py", START_EXPORTS)
     recipes.write("export-1.failures", "2")

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import redis
 
+import pages
 import recipes
 import redlatch
 import shop
@@ -42,6 +43,7 @@ def search(project, monkeypatch, name, redis_url):
     monkeypatch.setenv("CELERY_BROKER_URL", redis_url)
     monkeypatch.syspath_prepend(Path.cwd())
     recipes.append("tasks.py", SETTINGS.format(queue=name))
+    recipes.write("search.py", pages.recipe("reindexing.py"))
     recipes.append("search.py", "reindex.retry_backoff = False; reindex.default_retry_delay = 0")
     yield runpy.run_path("search.py", run_name="search")
     sys.modules.pop("tasks").app.close()

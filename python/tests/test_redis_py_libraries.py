@@ -50,6 +50,7 @@ region.get_or_create({name!r}, lambda: say("loading") or input())
 def converted(start, redis_url, name):
     """A function that starts a program after the manual's line."""
     line = pages.example("docs/python/redis-py.md", "adopt(redis.Redis")
+    line = line.replace("ttl=30", f"ttl={LONG}")  # an expiry must not pass for a release
 
     def start_converted(program, renew="with"):
         adoption = line.replace('"with"', repr(renew))
