@@ -34,10 +34,6 @@ def test_cache():
     assert run("cache.py") == "requests: 100, queries: 1, value: tea, coffee, cocoa\n"
 
 
-def test_flashsale(private_redis_url):
-    assert run("flashsale.py", private_redis_url) == "sold 10 of 10 items to 200 buyers\n"
-
-
 # A buyer that stops before or after the example's write, and continues on proceed().
 BUYER = """
 sys.path.insert(0, {examples!r})

@@ -123,7 +123,7 @@ def reader(monkeypatch):
     Path(os.environ["REDLATCH_CONFIG"]).write_text('[defaults]\nretry_start = "10m"\n')
 
 
-@pytest.mark.timeout(1800)  # it builds the command and a Go program, perhaps with an empty cache
+@pytest.mark.timeout(1800)  # it builds the command, perhaps with an empty cache
 def test_tutorial(port, reader, tmp_path):
     directory = tmp_path / "tutorial"
     directory.mkdir()

@@ -21,7 +21,7 @@ var commonSearches = []struct{ query, answer string }{
 	{"changelog", "changelog/"},
 	{"environment variables", "reference/environment/"},
 	{"rate limit", "python/messages/#a-rate-limit"},
-	{"stuck lock", "operations/troubleshooting/#a-lock-is-stuck-or-stale"},
+	{"stuck lock", "operations/troubleshooting/#a-lock-is-stuck-stale-or-not-released"},
 	{"lock timeout", "python/#lock-timeouts-and-non-blocking-calls"},
 	{"non-blocking", "python/#lock-timeouts-and-non-blocking-calls"},
 	{"extend lock", "python/#extend-a-lock-or-let-it-auto-release"},
@@ -30,6 +30,19 @@ var commonSearches = []struct{ query, answer string }{
 	{"cached", "reference/python/#redlatch.Client.cached"},
 	{"redlatch.lock", "reference/python/#redlatch.Client.lock"},
 	{"LockHeld", "reference/python/#redlatch.LockHeld"},
+
+	// Symptoms and platforms.
+	{"force unlock", "command/#list-force-unlock-and-reserve-locks"},
+	{"kubernetes cronjob", "command/cron/#a-kubernetes-cronjob"},
+	{"prevent overlapping cron", "command/cron/#prevent-overlapping-cron-jobs"},
+	{"connection refused", "operations/troubleshooting/#connection-refused-permission-denied-or-a-certificate-error"},
+	{"NOPERM", "operations/troubleshooting/#connection-refused-permission-denied-or-a-certificate-error"},
+	{"lock not released", "operations/troubleshooting/#a-lock-is-stuck-stale-or-not-released"},
+	{"duplicate cron job", "operations/troubleshooting/#a-job-ran-twice-duplicate-cron-jobs"},
+	{"job did not run", "operations/troubleshooting/#a-job-did-not-run"},
+	{"lock expired", "operations/troubleshooting/#a-lock-expired-or-was-lost"},
+	{"clock skew", "guarantees/#clock-skew"},
+	{"aws elasticache", "stores/hosted/#aws-elasticache-azure-google-cloud-and-heroku"},
 
 	// The words of redis-py's users.
 	{"blocking_timeout", "reference/python/#redlatch.redis_py.Lock.acquire"},
@@ -45,8 +58,8 @@ var commonSearches = []struct{ query, answer string }{
 	{"is_locked", "python/equivalents/#filelock"},
 	{"poll interval", "python/equivalents/#filelock"},
 	{"recursive lock", "python/features/#reentrant-recursive-lock"},
-	{"stale lock", "operations/troubleshooting/#a-lock-is-stuck-or-stale"},
-	{"force release", "command/#inspect-break-and-reserve-locks"},
+	{"stale lock", "operations/troubleshooting/#a-lock-is-stuck-stale-or-not-released"},
+	{"force release", "command/#list-force-unlock-and-reserve-locks"},
 	{"thread safe", "python/#threads-and-child-processes"},
 
 	// The words of Redisson's users.

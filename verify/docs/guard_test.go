@@ -16,7 +16,7 @@ import (
 	"github.com/redlatch/redlatch/pgstore"
 )
 
-// The examples of "Work in the same database" in docs/fencing.md.
+// "Work in the same database" in docs/fencing.md links to these two examples.
 
 func sendInvoices(ctx context.Context, locks *redlatch.Locker, pool *pgxpool.Pool) error {
 	err := locks.Do(ctx, "invoices/2026-12", redlatch.Options{}, func(ctx context.Context, held *redlatch.Held) error {

@@ -9,6 +9,8 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
+// "Reentrancy" in docs/go/README.md links to this example.
+
 type orderKey struct{}
 
 func debit(ctx context.Context, locks *redlatch.Locker, account string) error {

@@ -19,7 +19,7 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
-// The examples for pgx and GORM in docs/fencing.md.
+// docs/fencing.md links to these examples for pgx and GORM.
 
 func invoiceWithPgx(ctx context.Context, locks *redlatch.Locker, pool *pgxpool.Pool) error {
 	err := locks.Do(ctx, "invoices", redlatch.Options{}, func(ctx context.Context, held *redlatch.Held) error {

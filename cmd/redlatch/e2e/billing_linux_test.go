@@ -9,12 +9,15 @@ import (
 )
 
 const (
-	billingPage  = "docs/command/cron.md"
-	billingTimes = "0 6 1 * *"  // of the page's crontab
-	changedTimes = "0 7 28 * *" // of the page's command for a change
+	billingScript = "../../../examples/billing/billing.sh"
+	billingPage   = "docs/command/cron.md"
+	billingTimes  = "0 6 1 * *"  // of the script's crontab
+	changedTimes  = "0 7 28 * *" // of the page's command for a change
+
+	operatorPath = "PATH=/usr/local/bin:/usr/bin:/bin"
 )
 
-// billing is the manual's monthly job on one host. Its methods take the time on the host's clock.
+// billing is the example's monthly job on one host. Its methods take the time on the host's clock.
 type billing struct {
 	t     *testing.T
 	host  cronHost
@@ -22,10 +25,10 @@ type billing struct {
 	log   string // has a line for each month that was billed
 }
 
-// deployBilling follows the manual on 25 November 2026, which the previous system has billed.
+// deployBilling follows the example on 25 November 2026, which the previous system has billed.
 func deployBilling(t *testing.T) billing {
 	b := billing{t, newCronHost(t), redisURL(t), fileWith(t, "")}
-	b.host.install("srv/billing.sh", manualBlock(t, billingPage, "usage: billing.sh"))
+	b.host.install("srv/billing.sh", contentsOf(t, billingScript))
 	b.host.install("srv/bill.sh", fmt.Sprintf("#!/bin/sh\n[ ! -e failing ] && echo \"$1\" >>%q\n", b.log))
 	b.step("2026-11-25 12:00", "--slot 2026-11").want(0)
 	return b
@@ -40,17 +43,29 @@ func (b billing) shell(now, command string, variables ...string) *proc {
 	return b.host.shell(at, append(variables, urlVariable+"="+b.store), command, "")
 }
 
-// step runs the page's commands that contain the given text, as an operator.
-func (b billing) step(now, containing string, replacements ...string) *proc {
+// instruction returns the first indented line of the script's comments that contains the given text.
+func (b billing) instruction(containing string) string {
 	b.t.Helper()
-	commands := strings.NewReplacer(replacements...).Replace(manualBlock(b.t, billingPage, containing))
-	return b.shell(now, commands, "PATH=/usr/local/bin:/usr/bin:/bin")
+	for line := range strings.Lines(contentsOf(b.t, billingScript)) {
+		if command, indented := strings.CutPrefix(line, "#   "); indented && strings.Contains(command, containing) {
+			return command
+		}
+	}
+	b.t.Fatalf("%s has no instruction with %q", billingScript, containing)
+	return ""
 }
 
-// start runs the page's crontab entry, edited to have the given times.
+// step runs the script's instruction that contains the given text, as an operator.
+func (b billing) step(now, containing string, replacements ...string) *proc {
+	b.t.Helper()
+	commands := strings.NewReplacer(replacements...).Replace(b.instruction(containing))
+	return b.shell(now, commands, operatorPath)
+}
+
+// start runs the script's crontab entry, edited to have the given times.
 func (b billing) start(now, times string) *proc {
 	b.t.Helper()
-	text := strings.ReplaceAll(manualBlock(b.t, billingPage, billingTimes+" /"), billingTimes, times)
+	text := strings.ReplaceAll(b.instruction(billingTimes+" /"), billingTimes, times)
 	return b.shell(now, parseCrontab(b.t, text).entries[0].command)
 }
 
@@ -73,7 +88,7 @@ func TestDeployingBillingRepeatsNoMonth(t *testing.T) {
 func TestChangingBillingRepeatsNoMonth(t *testing.T) {
 	t.Parallel()
 	b := deployBilling(t)
-	b.step("2026-11-25 12:05", changedTimes).want(0)
+	b.shell("2026-11-25 12:05", manualBlock(t, billingPage, changedTimes), operatorPath).want(0)
 	if expected := jobsOf(t, b.store, "billing")[0].Schedule; expected == nil || expected.Cron != changedTimes {
 		t.Errorf("the job is expected at %+v, want %q", expected, changedTimes)
 	}

@@ -200,7 +200,7 @@ func TestEveryCrontabRunsOnTwoHosts(t *testing.T) {
 			jobs, runs := cronJob.FindAllString(text, -1), fileWith(t, "")
 			hosts := []cronHost{newCronHost(t), newCronHost(t)}
 			for _, h := range hosts {
-				h.install("bin/refresh-token", manualBlock(t, "docs/stores/hosted.md", "usage: refresh-token"))
+				h.install("bin/refresh-token", contentsOf(t, tokenScript))
 				h.install("bin/print-token", "#!/bin/sh\necho token-1\n")
 				for _, job := range jobs {
 					h.install("srv/"+filepath.Base(job), fmt.Sprintf("#!/bin/sh\necho \"$0\" >>%q\n", runs))

@@ -98,11 +98,12 @@ func TestAdviceAvoidsDisabledCommands(t *testing.T) {
 	}
 }
 
-// The manual's script replaces a token while a job runs, and the server then cuts its connections.
+const tokenScript = "../../../examples/token/refresh-token.sh"
+
+// The example's script replaces a token while a job runs, and the server then cuts its connections.
 func TestTokenRecipeKeepsARunningJob(t *testing.T) {
 	t.Parallel()
-	_, script, _ := strings.Cut(contentsOf(t, "../../../docs/stores/hosted.md"), "```sh\n#!/bin/sh\n")
-	script, _, _ = strings.Cut(script, "```")
+	script := contentsOf(t, tokenScript)
 	dir := t.TempDir()
 	token := filepath.Join(dir, "token")
 	refresh := func(command ...string) error {

@@ -14,9 +14,9 @@ const redisPage = "docs/stores/redis.md"
 
 // printedRedisConfig returns a server's configuration with the page's lines of redis.conf. They are
 // passed as flags, because the test server's own flags override its file.
-func printedRedisConfig(t *testing.T, page string) servertest.RedisConfig {
+func printedRedisConfig(t *testing.T) servertest.RedisConfig {
 	var config servertest.RedisConfig
-	for line := range strings.Lines(manualBlock(t, page, "maxmemory-policy")) {
+	for line := range strings.Lines(manualBlock(t, redisPage, "maxmemory-policy")) {
 		config.Args = append(config.Args, strings.Fields("--"+line)...)
 	}
 	return config
@@ -55,7 +55,7 @@ func wantWorkingSetup(t *testing.T, url string, checks ...string) {
 
 func TestPrintedRedisSetupPassesDoctor(t *testing.T) {
 	t.Parallel()
-	server := servertest.Redis(t, printedRedisConfig(t, redisPage))
+	server := servertest.Redis(t, printedRedisConfig(t))
 	url := printedRedisURL(t, redisPage, "redis://locker@redis-1:6379", []string{server.Addr()}, server)
 	wantWorkingSetup(t, url, "maxmemory-policy", "rights")
 

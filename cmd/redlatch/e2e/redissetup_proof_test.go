@@ -20,7 +20,7 @@ func TestPrintedSentinelSetupPassesDoctor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: downAfter, Redis: printedRedisConfig(t, replicatedRedisPage)})
+	r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: downAfter, Redis: printedRedisConfig(t)})
 	url := printedRedisURL(t, replicatedRedisPage, "redis+sentinel://locker@s1,s2,s3", r.SentinelAddrs(), r.Nodes...)
 	wantWorkingSetup(t, url, "maxmemory-policy", "rights", "sentinels", "fail-over", "strict")
 }
@@ -28,7 +28,7 @@ func TestPrintedSentinelSetupPassesDoctor(t *testing.T) {
 func TestPrintedClusterSetupPassesDoctor(t *testing.T) {
 	t.Parallel()
 	const defaultNodeTimeout = 15 * time.Second
-	c := servertest.Cluster(t, servertest.ClusterConfig{NodeTimeout: defaultNodeTimeout, Redis: printedRedisConfig(t, replicatedRedisPage)})
+	c := servertest.Cluster(t, servertest.ClusterConfig{NodeTimeout: defaultNodeTimeout, Redis: printedRedisConfig(t)})
 	url := printedRedisURL(t, replicatedRedisPage, "redis+cluster://locker@h1,h2,h3", c.Addrs(), c.Nodes...)
 	wantWorkingSetup(t, url, "strict")
 
@@ -41,7 +41,7 @@ func TestPrintedClusterSetupPassesDoctor(t *testing.T) {
 
 func TestPrintedPrimaryAddressPassesDoctor(t *testing.T) {
 	t.Parallel()
-	r := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, DownAfter: time.Hour, Redis: printedRedisConfig(t, replicatedRedisPage)})
+	r := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, DownAfter: time.Hour, Redis: printedRedisConfig(t)})
 	url := printedRedisURL(t, replicatedRedisPage, "redis://locker@redis-primary:6379", []string{r.Master().Addr()}, r.Nodes...)
 	wantWorkingSetup(t, url, "maxmemory-policy", "rights", "replicas")
 }
@@ -51,7 +51,7 @@ func TestPrintedRedlockSetupPassesDoctor(t *testing.T) {
 	var servers []*servertest.RedisServer
 	var addrs []string
 	for range 3 {
-		server := servertest.Redis(t, printedRedisConfig(t, replicatedRedisPage))
+		server := servertest.Redis(t, printedRedisConfig(t))
 		servers, addrs = append(servers, server), append(addrs, server.Addr())
 	}
 	url := printedRedisURL(t, replicatedRedisPage, "redlock://locker@h1,h2,h3", addrs, servers...)

@@ -50,7 +50,7 @@ var (
 // Python module builds. TestInputsIncludeThePathsInTests reports a missing entry.
 var usedByTests = map[string]inputs{
 	"cmd/redlatch/e2e": pythonPackage.and(inputs{
-		files: []string{"README.md", "docs/...", "examples/node/...", "fence/schema.sql", "packaging/..."},
+		files: []string{"README.md", "docs/...", "examples/billing/...", "examples/node/...", "examples/token/...", "fence/schema.sql", "packaging/..."},
 	}),
 	"cmd/redlatch/internal/metrics": {files: []string{"docs/operations/monitoring.md", "packaging/alerts.yml"}},
 	"cmd/redlatch/internal/runner":  {files: []string{"docs/operations/outages.md"}},
