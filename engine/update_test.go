@@ -129,6 +129,8 @@ func TestStaleReadIsNotALoss(t *testing.T) {
 	})
 }
 
+// Hazard: A MySQL read is stale or uncommitted.
+// Safeguard: A grant or a loss is reported only after a write.
 func TestStaleReadIsNotAGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory(time.Millisecond)

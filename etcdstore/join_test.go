@@ -111,6 +111,8 @@ func TestAgedClaimOfOlderReleaseIsVisible(t *testing.T) {
 	join(t, s, "n", claim(long), lease.Waiting)
 }
 
+// Hazard: An etcd client's slow clock sorts it before the holder.
+// Safeguard: A new ticket exceeds every live one.
 func TestSlowClockDoesNotPassHolder(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, startEtcd(t).Addrs()...)

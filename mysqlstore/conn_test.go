@@ -33,6 +33,9 @@ func idlePool(t *testing.T, addr, database string) *sql.DB {
 }
 
 // The read may have had another connection, so the write must check its own.
+//
+// Hazard: A MySQL write runs with autocommit off, or on a demoted server.
+// Safeguard: The statement checks its own session.
 func TestWriteChecksItsSession(t *testing.T) {
 	t.Parallel()
 	dsn := server.DSN(server.NewDatabase())

@@ -18,6 +18,8 @@ func writtenAhead(t *testing.T, address string) {
 		"last = CASE queue WHEN '' THEN last + %[1]d ELSE last END", time.Hour.Microseconds()))
 }
 
+// Hazard: A clock that was ahead is corrected.
+// Safeguard: New leases and seals use the current time, and the last ticket is kept.
 func TestLeasesAndSealsExpireAfterClockIsCorrected(t *testing.T) {
 	t.Parallel()
 	address := newSchema(t)

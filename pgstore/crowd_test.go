@@ -12,6 +12,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Hazard: Waiters keep a PostgreSQL holder from renewing.
+// Safeguard: At most one waiter is ahead of it for the row lock.
 func TestHolderPrecedesQueuedWaiters(t *testing.T) {
 	t.Parallel()
 	const waiters = 10

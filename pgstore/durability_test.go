@@ -11,6 +11,9 @@ import (
 )
 
 // A serialization failure can occur at commit, after the statement has sent its rows.
+//
+// Hazard: PostgreSQL returns rows and then rolls the renewal back.
+// Safeguard: Rows of a failed statement are discarded.
 func TestRolledBackRenewalIsRepeated(t *testing.T) {
 	t.Parallel()
 	address := newSchema(t)

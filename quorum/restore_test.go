@@ -35,6 +35,8 @@ func blockRestore(t *testing.T, d time.Duration) (s *quorum.Store, hold driver.R
 	return s, hold, blocked
 }
 
+// Hazard: Waiters keep a lost Redlock copy from being restored.
+// Safeguard: The holder retries between their polls.
 func TestRestoreOutlastsAttemptOfWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, blocked := blockRestore(t, 200*time.Millisecond)

@@ -10,6 +10,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Hazard: A client's wall clock changes the lease.
+// Safeguard: TTLs are sent as durations.
 func TestLeaseDoesNotDependOnTheClientsClock(t *testing.T) {
 	t.Parallel()
 	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
@@ -24,6 +26,9 @@ func TestLeaseDoesNotDependOnTheClientsClock(t *testing.T) {
 	})
 }
 
+// Hazard: The server's clock steps back.
+// Safeguard: Holders do not overlap, but an existing lock expires late. An operator can end it
+// with break --now.
 func TestServerClockStepMovesTheExpiry(t *testing.T) {
 	t.Parallel()
 	server := serve(t)

@@ -178,6 +178,8 @@ func TestInspectReportsTheHoldersRoom(t *testing.T) {
 	}
 }
 
+// Hazard: A client's wall clock lowers a fence.
+// Safeguard: The server allocates fences, except on etcd.
 func TestFenceComesFromTheServersClock(t *testing.T) {
 	t.Parallel()
 	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {

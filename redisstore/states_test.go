@@ -66,6 +66,8 @@ func becomeReplica(t *testing.T, server *servertest.RedisServer) {
 	mustDo(t, server, "REPLICAOF", host, port)
 }
 
+// Hazard: READONLY, LOADING or CLUSTERDOWN is mistaken for the lock's state.
+// Safeguard: These are reported as unavailable.
 func TestServerErrorsAreUnavailableAndChangeNoLock(t *testing.T) {
 	t.Parallel()
 	for code, state := range errorStates {

@@ -11,6 +11,9 @@ import (
 )
 
 // The node was last written while the servers' clock was an hour ahead.
+//
+// Hazard: A clock that was ahead is corrected.
+// Safeguard: New leases and seals use the current time, and the last ticket is kept.
 func TestNewSealsFollowCorrectedClock(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	ahead := now.Add(time.Hour)
@@ -53,6 +56,9 @@ func TestNewSealsFollowCorrectedClock(t *testing.T) {
 }
 
 // A session sampled the servers' clock just before it was set back by an hour.
+//
+// Hazard: An old sample of ZooKeeper's clock ends a newer seal.
+// Safeguard: A seal ends only by a sample taken after it was read.
 func TestOldClockSampleDoesNotEndNewSeal(t *testing.T) {
 	f := newFixture(t)
 	holder, other, c := f.open(), f.open(), claim(longTTL)

@@ -11,6 +11,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Hazard: A delayed write matches the version of a recreated node.
+// Safeguard: It also checks a child unique to that node.
 func TestDelayedWriteDoesNotOverwriteRecreatedNode(t *testing.T) {
 	for _, node := range []string{"marked", "unmarked"} {
 		t.Run(node, func(t *testing.T) {

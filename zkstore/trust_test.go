@@ -51,6 +51,9 @@ func TestAbandonedSessionGainsNoTrust(t *testing.T) {
 }
 
 // Pings stop, as they do while a process is paused, but writes succeed.
+//
+// Hazard: A ZooKeeper session expires before the lease.
+// Safeguard: A lease ends within a session of the last contact known to the leader.
 func TestNoLeaseOutlastsLastKnownContact(t *testing.T) {
 	f := newFixture(t)
 	f.Session = longTTL + 2*tick

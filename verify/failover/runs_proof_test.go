@@ -142,6 +142,9 @@ func TestReplicatedLockSurvivesMasterCrash(t *testing.T) {
 }
 
 // The only replica that has the lock dies with the master.
+//
+// Hazard: WAIT covers too few replicas.
+// Safeguard: It covers all that Sentinel knows, and zero is an error.
 func TestOneOfTwoReplicasIsNotEnough(t *testing.T) {
 	for name, c := range map[string]struct {
 		o     redisstore.Options

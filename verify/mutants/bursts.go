@@ -2,6 +2,9 @@ package mutants
 
 // burstMutants remove the safeguards of a process that has more work than it can do at once.
 var burstMutants = []Mutant{
+	// Hazard: One process starts more calls than the store can serve in time.
+	// Safeguard: Releases pass acquires, a timeout in that queue is not an outage, and a shared
+	// pause check is sent after each acquire.
 	{
 		Name: "in a burst, the final call gives the lock to a closing client",
 		Mark: "final-call-wanted", Old: "&& isWanted", New: "&& (isWanted || true)",
@@ -88,6 +91,9 @@ var burstMutants = []Mutant{
 		Mark: "group-seal-durable", Old: "{durable}", New: "true",
 		Dir: "pgstore", Run: "TestSealIsDurableWhateverTheSessionsSettings",
 	},
+
+	// Hazard: A session does not wait for its commits.
+	// Safeguard: The statement that writes a seal waits for its commit anyway.
 	{
 		Name: "a PostgreSQL seal of one statement is not durable",
 		Mark: "seal-durable", Old: "{durable}", New: "true",

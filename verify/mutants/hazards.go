@@ -1,17 +1,26 @@
 package mutants
 
-// hazardMutants remove the safeguards that the table of hazards cites.
+// hazardMutants remove safeguards that go beyond the ten rules. The comment on a hazard applies to
+// the mutants that follow it.
 var hazardMutants = []Mutant{
+	// Hazard: etcd's gRPC proxy gives a late response to a newer keep-alive.
+	// Safeguard: Each stream proves that it leads to a member. Otherwise renewals take new leases.
 	{
 		Name: "the gRPC proxy of etcd counts as a member",
 		Mark: "etcd-member-stream", Old: "resp.ID != absentLease || resp.TTL != 0", New: "resp == nil",
 		Dir: "etcdstore", Run: "TestProxyAcknowledgesNoLease|TestRenewalThroughProxyTakesNewLease",
 	},
+
+	// Hazard: A keep-alive's response reports only the time that is left.
+	// Safeguard: Only the full TTL counts.
 	{
 		Name: "the time left on an etcd lease counts as a renewal",
 		Mark: "etcd-full-ttl", Old: " && a[l.id].ttl >= l.ttl", New: "",
 		Dir: "etcdstore", Run: "TestKeepAliveWithLessThanFullTTLIsNotTrusted",
 	},
+
+	// Hazard: An etcd learner rejects a request.
+	// Safeguard: The request goes to another member, and the rejection is not an outage.
 	{
 		Name: "an etcd learner fails a request",
 		Mark: "etcd-learner-skipped", Old: "learner &&", New: "false && learner &&",
@@ -22,36 +31,58 @@ var hazardMutants = []Mutant{
 		Mark: "etcd-learner-no-outage", Old: "Unrecognized: true", New: "Unrecognized: false",
 		Dir: "etcdstore", Run: "TestLearnerAloneIsNotAnOutage",
 	},
+
+	// Hazard: A MySQL proxy's query cache returns an old time or row.
+	// Safeguard: Every read has a unique text.
 	{
 		Name: "a MySQL read can be cached",
 		Mark: "mysql-unique-read", Old: "rand.Int64()", New: "rand.Int64N(1)",
 		Dir: "mysqlstore", Run: "TestNoReadIsCacheable",
 	},
+
+	// Hazard: A failover loses the lock.
+	// Safeguard: With Replicas, acquires, renewals and releases wait for the replicas. Redlock is
+	// the alternative.
 	{
 		Name: "an acquisition succeeds with too few replicas",
 		Mark: "enough-replicas", Old: "need == 0 || have < need {", New: "need == 0 {",
 		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge|TestReplicasOptionWithoutReplicas|TestDisconnectedReplicasAreRequired",
 	},
+
+	// Hazard: WAIT follows a call that wrote nothing (Redis 7.2 and later).
+	// Safeguard: Every successful call writes.
 	{
 		Name: "an unchanged lease is confirmed without a write",
 		Mark: "yes-is-written", Old: "  redis.call('PEXPIRE', lock, left)", New: "  if redis.call('PTTL', lock) ~= left then redis.call('PEXPIRE', lock, left) end",
 		Dir: "redisstore", Run: "TestEveryHeldResponseWrites",
 	},
+
+	// Hazard: The check after a restart shortens a lock that has no expiry.
+	// Safeguard: No expiry is the longest lease.
 	{
 		Name: "a renewal adds an expiry to a lock that has none",
 		Mark: "no-expiry-is-longest", Old: "left == -1", New: "false",
 		Dir: "redisstore", Run: "TestNoExpiryIsTheLongestLease",
 	},
+
+	// Hazard: WAIT reaches another master of a cluster.
+	// Safeguard: It follows the script on the lock's master, also through a wrapped client.
 	{
 		Name: "a wrapped cluster client counts as one server",
 		Mark: "wrapper-has-kind", Old: "Classify(inner)", New: "ClientKind{}, error(nil)",
 		Dir: "redisstore", Run: "TestWrappedClusterClient",
 	},
+
+	// Hazard: A proxy sends a batch to the wrong shard.
+	// Safeguard: Each lock is read back, and a shared release compares the ticket.
 	{
 		Name: "a shared script call is trusted without reading it back",
 		Mark: "batch-read-back", Old: "r.result.applied &&", New: "false &&",
 		Dir: "redisstore", Run: "TestBatchExcludesBehindPrefixRoute",
 	},
+
+	// Hazard: One of several batched seals has lost its lock, or has waiters.
+	// Safeguard: The batch skips that name, and a full release follows.
 	{
 		Name: "a batched seal does not check the holder",
 		Mark: "batch-seal-compares", Old: " and string.find(tokens[i], ARGV[3 * i - 2], 1, true) == 1", New: "",
@@ -72,46 +103,73 @@ var hazardMutants = []Mutant{
 		Mark: "batch-seal-skips", Old: "result[#result + 1] = i", New: "result[1] = result[1] + 1",
 		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
 	},
+
+	// Hazard: The response to an acquire is lost.
+	// Safeguard: Retries use the same claim ID, and a failed acquire withdraws its claim.
 	{
 		Name: "simulation: a canceled acquire leaves its claim behind",
 		Mark: "cancelled-acquire-leaves", Old: "a.Sent != 0 && !a.refused", New: "false && !a.refused",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
+
+	// Hazard: The fence counter is lost or stale.
+	// Safeguard: Fences also follow the server's clock.
 	{
 		Name: "tickets ignore the clock",
 		Mark: "ticket-from-clock", Old: "if least == 0 then least = now end", New: "",
 		Dir: "redisstore", Run: "TestFencesGrow",
 	},
+
+	// Hazard: A late release fails to seal the name, so a job runs again.
+	// Safeguard: The release verifies the seal, and otherwise reports a loss.
 	{
 		Name: "a seal that arrived too late is reported as applied",
 		Mark: "seal-result", Old: "!h.sealApplied(seal, st.Seal)", New: "false",
 		Dir: ".", Run: "TestSealEndsTheWaitWithSealFail|TestSealAndUnseal|TestSealIsAppliedOrReportsALoss|TestLostHoldCannotSeal|TestHoldCannotSealAfterTrustEnds|TestAnotherHoldersSealIsNotSuccess|TestLateSealAfterTakeoverReportsUnsealed|TestSealAfterAFailedUnlock|TestSealAcknowledgesABreak|TestMergedSealCountsForEveryReader",
 	},
+
+	// Hazard: The server loses its scripts.
+	// Safeguard: The script is sent again.
 	{
 		Name: "scripts are not reloaded after NOSCRIPT",
 		Mark: "script-reload", Old: "return ServerCode(err) == \"NOSCRIPT\"", New: "return false",
 		Dir: "redisstore", Run: "TestScriptsAreSentAgain",
 	},
+
+	// Hazard: A delayed copy of a refused join acquires the lock.
+	// Safeguard: The claim is withdrawn unless the store confirms that it sent only one.
 	{
 		Name: "a refused claim is not withdrawn although a duplicate is possible",
 		Mark: "refused-late-leave", Old: " && st.Once", New: "",
 		Dir: ".", Run: "TestRule5BusyClaimIsWithdrawnOnlyIfDuplicatesArePossible",
 	},
+
+	// Hazard: A delayed grant reaches a claim that has queued again.
+	// Safeguard: Grants carry the ticket.
 	{
 		Name: "a grant with any ticket is accepted",
 		Mark: "grant-ticket", Old: ", ticket != k.Ticket:", New: ":",
 		Dir: "redisstore", Run: "TestDelayedGrantIsIgnoredAfterRejoin",
 	},
+
+	// Hazard: A paused process receives one grant after another.
+	// Safeguard: Its first unconfirmed grant removes all of its waiters.
 	{
 		Name: "a frozen process is granted once for each of its waiters",
 		Mark: "frozen-process-once", Old: "      if e and e.channel == channel then remove(all[i]) end\n", New: "",
 		Dir: "redisstore", Run: "TestAFrozenProcess",
 	},
+
+	// Hazard: A notification is lost.
+	// Safeguard: Every wait also has a timer.
 	{
 		Name: "simulation: waiters do not poll when the lease expires",
 		Mark: "wake-at-lease-end", Old: "	return min(left, fallbackPoll)", New: "	return time.Hour + min(left, fallbackPoll)",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
+
+	// Hazard: A waiter falls back beside its holder during a brief outage.
+	// Safeguard: It waits until that holder's lease would have expired.
 	{
 		Name: "a known holder does not delay a degraded hold",
 		Mark: "degrade-known-holder", Old: "elapsed.Now() < k.heldUntil", New: "false",
@@ -122,16 +180,25 @@ var hazardMutants = []Mutant{
 		Mark: "waiter-known-holder", Old: "elapsed.Now().Add(ttl)", New: "elapsed.Now()",
 		Dir: "cmd/redlatch/internal/agent", Run: "TestKnownHolderOutranksAnOutage",
 	},
+
+	// Hazard: Two Redlock addresses lead to one server.
+	// Safeguard: Each run_id has one vote.
 	{
 		Name: "one server votes twice",
 		Mark: "one-vote-a-server", Old: "id != \"\" && id == st.Node.ID", New: "id == \"unused\"",
 		Dir: "quorum", Run: "TestOneServerHasOneVote|TestDuplicateServerIsDetectedLater",
 	},
+
+	// Hazard: Redlock fences repeat.
+	// Safeguard: A second round stores the fence on a majority that still holds the lock.
 	{
 		Name: "the second round counts a server that lost the lock",
 		Mark: "raised-member-holds", Old: "	if !held {\n", New: "	if false {\n",
 		Dir: "internal/vote", Run: "TestFencesInAllInterleavings|TestFencesInRandomInterleavings",
 	},
+
+	// Hazard: Waiters keep a MySQL holder from renewing.
+	// Safeguard: They yield to a holder's reservation.
 	{
 		Name: "waiters starve a holder",
 		Mark: "holder-priority", Old: "u.holds &&", New: "false &&",

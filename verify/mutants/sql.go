@@ -2,6 +2,8 @@ package mutants
 
 // sqlMutants remove the safeguards of combined calls and of confirming reads.
 var sqlMutants = []Mutant{
+	// Hazard: One of several combined SQL calls is canceled or blocked.
+	// Safeguard: The group continues, and the next starts without it.
 	{
 		Name: "a group reports a busy store as down",
 		Mark: "group-crowded", Old: "> before", New: "< before",
@@ -22,6 +24,9 @@ var sqlMutants = []Mutant{
 		Mark: "group-context", Old: "context.WithoutCancel(members[0].ctx)", New: "members[0].ctx",
 		Dir: "internal/batch", Run: "TestCanceledMemberAffectsNoOther",
 	},
+
+	// Hazard: A combined write meets a changed or locked row.
+	// Safeguard: Each row has the conditions of a single write, and is skipped alone.
 	{
 		Name: "a PostgreSQL group waits for an insert",
 		Mark: "group-lock-timeout", Old: "'20ms'", New: "'0'",
@@ -87,6 +92,9 @@ var sqlMutants = []Mutant{
 		Mark: "group-rejected", Old: "isRejected(err)", New: "err != nil",
 		Dir: "pgstore", Run: "TestMembersRecoverFromALostResponse",
 	},
+
+	// Hazard: A grant is visible but not yet replicated.
+	// Safeguard: The waiter confirms it with its own commit.
 	{
 		Name: "a confirming read ignores the standby",
 		Mark: "confirm-durable", Old: "{durable}", New: "true",
@@ -102,6 +110,9 @@ var sqlMutants = []Mutant{
 		Mark: "confirm-result", Old: "= confirmed", New: "= true",
 		Dir: "pgstore", Run: "TestOnlyTheFirstHolderIsConfirmedByItsRead",
 	},
+
+	// Hazard: A combined write meets a changed or locked row.
+	// Safeguard: Each row has the conditions of a single write, and is skipped alone.
 	{
 		Name: "a MySQL group of renewals waits behind acquires",
 		Mark: "group-renewals-first", Old: "p != renewing", New: "true",

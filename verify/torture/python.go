@@ -18,6 +18,11 @@ import (
 )
 
 // PythonTopologies lists the topologies that support Config.Python.
+//
+// All workers of such a run use the empty prefix, because only clients with the same prefix share
+// fences and the queue. redis-py's locks do not wait for replicas, so the servers start no
+// failover that the run has not planned. The redis-py clients have no timeout and no retries,
+// because redis-py itself reports a loss after it has sent a release twice.
 var PythonTopologies = []string{"redis", "sentinel", "cluster"}
 
 // The ways in which a Python worker locks.
