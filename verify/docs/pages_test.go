@@ -17,10 +17,10 @@ import (
 const root = "../.."
 
 // markdownFiles returns the text of every Markdown file, keyed by its path relative to the
-// repository root.
+// repository root. It skips hidden directories, build output and installed packages.
 func markdownFiles(t *testing.T) map[string]string {
 	t.Helper()
-	generated := []string{"build", "dist", "node_modules"}
+	generated := []string{"build", "dist", "node_modules", "site-packages"}
 	texts := make(map[string]string)
 	err := fs.WalkDir(os.DirFS(root), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || path == "." {
@@ -123,19 +123,16 @@ func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 	}
 }
 
-// Words are counted as by wc -w, so code and tables count too.
-func TestPagesAreShort(t *testing.T) {
-	const maxWords = 1600
-	exempt := []string{
-		"ARCHITECTURE.md", // it is not part of the manual, and lists every package
-		"CHANGELOG.md",
-		"docs/reference/python.md", // it is generated
+// Words are counted as by wc -w, so code and tables count too. A single page has no limit, because
+// such a limit rewards compressed sentences.
+func TestMarkdownStaysWithinWordLimit(t *testing.T) {
+	const maxWords = 80_000
+	words := 0
+	for _, text := range markdownFiles(t) {
+		words += len(strings.Fields(text))
 	}
-	for page, text := range pages(t) {
-		words := len(strings.Fields(text))
-		if words > maxWords && !slices.Contains(exempt, page) {
-			t.Errorf("%s has %d words, want at most %d: move a topic to its own page", page, words, maxWords)
-		}
+	if words > maxWords {
+		t.Errorf("the Markdown files have %d words, want at most %d: remove a topic or a repetition", words, maxWords)
 	}
 }
 
