@@ -80,12 +80,9 @@ func wrap(op, name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var held *HeldError
-	var sealed *SealedError
-	switch {
-	case errors.As(err, &held):
+	if held, ok := errors.AsType[*HeldError](err); ok {
 		held.Name = name
-	case errors.As(err, &sealed):
+	} else if sealed, ok := errors.AsType[*SealedError](err); ok {
 		sealed.Name = name
 	}
 	return &Error{Op: op, Name: name, Err: err}

@@ -12,6 +12,9 @@ import (
 	"strings"
 )
 
+// ErrNoResponse means that a wait ended before the store's first response, which shows no outage.
+var ErrNoResponse = errors.New("no response")
+
 // results recognize the errors with which this module reports the result of a call.
 var results []func(error) bool
 

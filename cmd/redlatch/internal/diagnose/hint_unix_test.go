@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/servertimeout"
 	"github.com/redlatch/redlatch/internal/storeurl"
@@ -100,7 +101,7 @@ func TestEveryHintRule(t *testing.T) {
 		{errors.New("tls error: server refused TLS connection"), "requires TLS"},
 		{errors.New("tls error: server refused TLS connection\nthe database system is starting up"), hintUnreachable},
 		{&driver.Fault{Err: context.DeadlineExceeded, Crowded: true}, ""},
-		{&driver.Fault{Err: errors.New("no response within 100ms"), Unrecognized: true}, "a longer wait"},
+		{&driver.Fault{Err: cancellation.ErrNoResponse, Unrecognized: true}, "a longer wait"},
 		{errors.New("lookup h: no such host"), "host name"},
 		{errors.New("connect: connection refused"), "the port"},
 	} {
