@@ -81,8 +81,8 @@ func (a *attempt) recordOverload(isLate bool) {
 	mark, _ := l.overloaded.Load(name)
 	marked, isMarked := mark.(*lease.Holder)
 	holdsAgain := isMarked && holder.ID != marked.ID && holder.Owner.Host == marked.Owner.Host && holder.Owner.PID == marked.Owner.PID
-	nobodyWaits := last.State == lease.Busy && last.Ahead <= a.claim.Capacity()/a.claim.Weight()
-	pollingIsFair := isMarked && a.ask.Looks > 1 && nobodyWaits && !holdsAgain                 // mutant: overload-fair
+	hasNoWaiters := last.State == lease.Busy && last.Ahead <= a.claim.Capacity()/a.claim.Weight()
+	pollingIsFair := isMarked && a.ask.Looks > 1 && hasNoWaiters && !holdsAgain                // mutant: overload-fair
 	queueIsLong := !a.claim.Polls && last.Ahead >= longQueue*max(a.o.Slots, 1)                 // mutant: overload-queue
 	storeIsBusy := (isLate && last.Ahead > 0) || (!a.claim.Polls && driver.Crowded(a.failure)) // mutant: overload-late
 	if a.avoidsWrites && (storeIsBusy || queueIsLong || pollingIsFair) {

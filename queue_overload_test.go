@@ -80,9 +80,9 @@ const (
 	overloadCapacity = int64(overloadTime / (overloadHold + overloadRoundTrip))
 )
 
-// run returns the number of callers that were served, and the number of joins.
-func (o overload) run(t *testing.T, store driver.Store) (served, joins int64) {
-	counter := &faultyStore{Store: distantStore{Store: store, roundTrip: overloadRoundTrip}}
+// run returns the number of callers that were served, and the store that has counted their calls.
+func (o overload) run(t *testing.T, store driver.Store) (served int64, counter *faultyStore) {
+	counter = &faultyStore{Store: distantStore{Store: store, roundTrip: overloadRoundTrip}}
 	var lockers []*redlatch.Locker
 	for range o.processes {
 		lockers = append(lockers, locker(t, counter, redlatch.Config{}))
@@ -103,7 +103,7 @@ func (o overload) run(t *testing.T, store driver.Store) (served, joins int64) {
 	}
 	callers.Wait()
 	mustBeFreeSoon(t, locker(t, store, redlatch.Config{}), "x")
-	return holds.Load(), counter.joins.Load()
+	return holds.Load(), counter
 }
 
 func (o overload) call(t *testing.T, l *redlatch.Locker) (served bool) {
@@ -133,9 +133,11 @@ func TestOverloadedLockKeepsServing(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(limit, "/", wait), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					served, joins := o.run(t, memstore.New())
-					if served < overloadCapacity*9/10 || joins > 3*served {
-						t.Errorf("served %d of %d callers with %d joins", served, overloadCapacity, joins)
+					served, counter := o.run(t, memstore.New())
+					joins := counter.joins.Load()
+					writes := joins - counter.refusals.Load()
+					if served < overloadCapacity*9/10 || writes > 2*served || joins > 3*served {
+						t.Errorf("served %d of %d callers with %d joins, of which %d wrote", served, overloadCapacity, joins, writes)
 					}
 				})
 			})

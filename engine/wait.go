@@ -24,7 +24,7 @@ const (
 // Wait implements [driver.Store]. One waiter polls for all that wait for the name in this Store.
 //
 // It measures how long the queue takes per claim, and sleeps for two thirds of the time in which it
-// expects to become the first waiter. It slows down to [Options.Poll] while the queue stands still.
+// expects to become the first waiter. It slows down to [Options.Poll] while the queue does not advance.
 func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	var waitersAhead atomic.Int64 // an abandoned poll can still be running
 	poll := func(r *record.Record) (driver.Outcome, bool) {

@@ -2,6 +2,9 @@ package mutants
 
 // queueMutants remove the safeguards of waiting, of shared claims and of the local handoff.
 var queueMutants = []Mutant{
+	// Hazard: A goroutine receives a lock from another, with the wrong fence, lease or token.
+	// Safeguard: Only requests with equal terms share a claim, and a turn is limited in time and
+	// in fences.
 	{
 		Name: "while waiting, a turn outlasts its fences",
 		Mark: "turn-fences", Old: "h.fence == h.entry.Ticket", New: "false",
@@ -107,6 +110,10 @@ var queueMutants = []Mutant{
 		Mark: "seal-in-store", Old: "r.seal == nil && !r.started()", New: "!r.started()",
 		Dir: ".", Run: "TestLockersKeepTheirPromises$",
 	},
+
+	// Hazard: Callers that give up overload the store, or strand a claim.
+	// Safeguard: Short waits poll under overload, and only a join that had no effect is not
+	// withdrawn.
 	{
 		Name: "in a crowd, a claim is not withdrawn after a refusal that follows a lost join",
 		Mark: "refused-every-join", Old: "a.Looks == 0 || a.refused", New: "true",
@@ -174,7 +181,7 @@ var queueMutants = []Mutant{
 	},
 	{
 		Name: "in a crowd, polling continues beside queued waiters",
-		Mark: "overload-fair", Old: " && nobodyWaits", New: " && (nobodyWaits || true)",
+		Mark: "overload-fair", Old: " && hasNoWaiters", New: " && (hasNoWaiters || true)",
 		Dir: ".", Run: "TestPollingContinuesOnlyWhileItIsFair",
 	},
 	{
