@@ -17,9 +17,8 @@ class Event(NamedTuple):
         pass
     ```
 
-    If `once` or `fill` finds a result in the lock store, the wait is refused with `AlreadyDone`. A
-    fresh hit in the application's cache has no event. Nor has a `reentrant` call that shares a
-    lock.
+    If `once` or `fill` finds a result in the lock store, the event is `"refused"`, with the error
+    `AlreadyDone`. Fresh hits in your own cache and nested `reentrant` calls produce no event.
     """
 
     kind: Literal["acquired", "refused", "released", "lost"]
