@@ -12,8 +12,9 @@ web server notices, so keep the server's websocket pings enabled.
 
 from typing import Any
 
-import redlatch
 from channels.generic.websocket import AsyncJsonWebsocketConsumer
+
+import redlatch
 
 
 class Room(AsyncJsonWebsocketConsumer):

@@ -8,9 +8,10 @@ token, and resume raises LockLost. The next retry has no token, and takes the lo
 """
 
 import celery
+from tasks import app  # your Celery application
+
 import redlatch
 import shop
-from tasks import app  # your Celery application
 
 
 def request_export(export_id: int) -> None:

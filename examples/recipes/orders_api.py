@@ -19,10 +19,11 @@ import json
 import os
 
 import redis
-import redlatch
-import shop
 from flask import Flask, jsonify, request
 from flask.typing import ResponseReturnValue
+
+import redlatch
+import shop
 
 app = Flask(__name__)
 responses = redis.Redis.from_url(os.environ["RESPONSES_URL"])

@@ -9,9 +9,10 @@ Call reindex.delay yourself if request_reindex fails, or if the queued task is l
 revoked. Until the mark expires, changes do not queue another task.
 """
 
+from tasks import app  # your Celery application
+
 import redlatch
 import shop
-from tasks import app  # your Celery application
 
 QUEUED_FOR = 600  # if a task waits longer than this, a change queues another
 

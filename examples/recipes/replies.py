@@ -18,9 +18,10 @@ import os
 import uuid
 
 import redis
+from tasks import app  # your Celery application
+
 import redlatch
 import shop
-from tasks import app  # your Celery application
 
 QUIET_PERIOD = 2  # seconds
 newest = redis.Redis.from_url(os.environ["MESSAGES_URL"], decode_responses=True)

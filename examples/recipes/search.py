@@ -8,9 +8,10 @@ It needs fastapi, uvicorn and redis. The locks and the cache are on separate ser
 import os
 
 import redis.asyncio
-import redlatch
 from fastapi import FastAPI
 from pydantic import BaseModel, TypeAdapter
+
+import redlatch
 
 
 class Product(BaseModel):

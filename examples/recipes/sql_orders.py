@@ -16,11 +16,12 @@ import os
 from collections.abc import Mapping
 from typing import Any
 
-import redlatch
-import shop
 from flask import Flask, request
 from flask.typing import ResponseReturnValue
 from sqlalchemy import create_engine, text
+
+import redlatch
+import shop
 
 app = Flask(__name__)
 engine = create_engine(os.environ["DATABASE_URL"])

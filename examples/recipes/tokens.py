@@ -10,6 +10,7 @@ docs/python/cache.md.
 import os
 
 import redis
+
 import redlatch
 from shop import request_token  # returns the provider's JSON response
 
