@@ -64,22 +64,26 @@ func TestAnOverlapIsAnError(t *testing.T) {
 	}
 }
 
-func TestUpdatePageReplacesOnlyMeasuredTables(t *testing.T) {
-	page, chart := filepath.Join(t.TempDir(), "page.md"), filepath.Join(t.TempDir(), "chart.svg")
+func TestPublishReplacesOnlyMeasuredTables(t *testing.T) {
+	root := t.TempDir()
+	page := filepath.Join(root, manualFile)
+	if err := os.Mkdir(filepath.Dir(page), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	r := report{Machine: "2 CPUs", Scenarios: []comparison{
-		{Name: "handoff", Clients: []clientResult{{Client: "a client", Ratio: 1, Figures: figures{rate: 1234}}}},
+		{Name: "python-memory", Clients: []clientResult{{Client: "a client", Ratio: 1, Figures: figures{agentPSS: 7 << 20}}}},
 	}}
 	if err := os.WriteFile(page, []byte("no markers"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.updatePage(page, chart); err == nil {
+	if err := r.publish(root); err == nil {
 		t.Error("a page without markers was accepted")
 	}
-	rest := endMarker + beginMarker("throughput") + "not measured\n" + endMarker
-	if err := os.WriteFile(page, []byte("intro\n"+beginMarker("handoff")+"stale\n"+rest), 0o644); err != nil {
+	rest := endMarker + beginMarker("python") + "not measured\n" + endMarker
+	if err := os.WriteFile(page, []byte("intro\n"+beginMarker("python-memory")+"stale\n"+rest), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.updatePage(page, chart); err != nil {
+	if err := r.publish(root); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(page)
@@ -87,16 +91,8 @@ func TestUpdatePageReplacesOnlyMeasuredTables(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := string(data)
-	if !strings.HasPrefix(text, "intro\n") || !strings.HasSuffix(text, rest) || strings.Contains(text, "stale") || !strings.Contains(text, "1.2 k") {
+	if !strings.HasPrefix(text, "intro\n") || !strings.HasSuffix(text, rest) || strings.Contains(text, "stale") || !strings.Contains(text, "7.0 MiB") {
 		t.Errorf("unexpected page:\n%s", text)
-	}
-}
-
-func TestPageShowsOnlyTheLargestSize(t *testing.T) {
-	clients := []clientResult{{Client: "etcd, 100"}, {Client: "etcd, 1000"}, {Client: "raw"}, {Client: "raw, pipelined"}}
-	r := report{Scenarios: []comparison{{Name: "s", Clients: clients}}}
-	if rows := r.rows([]column{{"locks/s", "s", rate}}); len(rows) != 4 || rows[1][0] != "etcd, 1000" {
-		t.Errorf("rows = %q, want all but the smaller size of etcd", rows)
 	}
 }
 

@@ -37,7 +37,7 @@ func main() {
 	flag.IntVar(&p.rounds, "rounds", 7, "number of rounds per client")
 	flag.BoolVar(&p.json, "json", false, "print JSON")
 	flag.BoolVar(&p.goals, "goals", false, "exit with 1 if a goal is missed")
-	flag.BoolVar(&p.write, "write", false, "update "+tablesFile+" and "+chartFile+" with the measured scenarios")
+	flag.BoolVar(&p.write, "write", false, "measure only the published scenarios, and update their tables and the chart")
 	flag.StringVar(&p.profile, "cpuprofile", "", "write a CPU profile to `file`")
 	flag.Parse()
 	if err := p.run(); err != nil {
@@ -73,7 +73,8 @@ func (p plan) run() error {
 	r := report{Machine: machine(redis), Run: fmt.Sprintf("%d rounds of %v", p.rounds, p.each)}
 	for _, s := range catalog() {
 		unrequested := s.onRequest && p.only == ""
-		if unrequested || !chosen.MatchString(s.name) {
+		unpublished := p.write && !isPublished(s.name)
+		if unrequested || unpublished || !chosen.MatchString(s.name) {
 			continue
 		}
 		fmt.Fprintln(os.Stderr, time.Now().Format(time.TimeOnly), s.name)
@@ -89,7 +90,7 @@ func (p plan) run() error {
 		_, err = fmt.Print(r)
 	}
 	if err == nil && p.write {
-		err = r.updatePage(tablesFile, chartFile)
+		err = r.publish(".")
 	}
 	if err == nil && p.goals && r.missed() {
 		err = errMissed
