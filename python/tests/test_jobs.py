@@ -190,4 +190,4 @@ def test_names_in_a_jobs_errors_are_documented(window):
     assert running.startswith("index@")
     assert name_in(redlatch.AlreadyDone) == "index"
     reference = (REPOSITORY / "docs/reference/python.md").read_text(encoding="utf-8")
-    assert "`NAME@PERIOD`" in reference.partition("#### LockError.name")[2].partition("\n#")[0]
+    assert "`index@v1`" in reference.partition("#### LockError.name")[2].partition("\n#")[0]
