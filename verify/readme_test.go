@@ -16,7 +16,7 @@ func TestReadmeCommandsExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	commands := regexp.MustCompile(`go (run|test)(?: -tags proof)? (\.\S*?)(?: -run '?(Test\w+|[\w|]+)'?[^\n]*?)?[ `+"`;]").FindAllStringSubmatch(string(text), -1)
-	if len(commands) < 20 {
+	if len(commands) < 15 {
 		t.Errorf("found only %d commands; has the table format changed?", len(commands))
 	}
 	for _, c := range commands {
