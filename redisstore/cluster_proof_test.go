@@ -5,6 +5,7 @@ package redisstore
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
@@ -101,4 +103,21 @@ func TestNamesWithHungClusterMaster(t *testing.T) {
 	lost.Stop()
 	defer lost.Continue()
 	listed(t, s, left)
+}
+
+// Since version 9.24, go-redis does not dial a master that the cluster has marked as failed.
+func TestFailedClusterMasterIsAnOutage(t *testing.T) {
+	t.Parallel()
+	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1})
+	failed := cluster.Master("lock:n")
+	failed.Kill()
+	for _, node := range cluster.Nodes {
+		eventually(t, "a node to notice the failure", func() bool {
+			return node == failed || strings.Contains(servertest.MustDo(t, node, "CLUSTER", "NODES").(string), "master,fail ")
+		})
+	}
+
+	if _, err := clusterStore(t, cluster, Options{}).Join(t.Context(), "n", claim(long)); !driver.Outage(err) {
+		t.Errorf("Join = %v, want an outage", err)
+	}
 }

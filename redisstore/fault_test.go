@@ -144,12 +144,13 @@ func TestOnlyRecognizedErrorsAreOutages(t *testing.T) {
 			reported("ERR max number of clients reached"), reported("ERR LOADING kvrocks is restoring the db from backup"),
 			reported("CLUSTERDOWN The cluster is down"), reported("MASTERDOWN Link with MASTER is down"), reported("MISCONF Errors writing"),
 			reported("no upstream host"), reported("upstream failure"), reported("ERR handle response, backend conn reset"),
-			redis.ErrPoolTimeout, errors.New("redis: cluster has no nodes"), &TooFewReplicasError{Need: 1},
+			redis.ErrPoolTimeout, errors.New("redis: cluster topology contains a node that is not online"), &TooFewReplicasError{Need: 1},
 		},
 		false: {
 			reported("ERR max requests limit exceeded"), reported("NEWCODE unknown"), reported("upstream protocol error"),
 			reported("ERR unknown, with LOADING in its text"), redis.ErrClosed, x509.UnknownAuthorityError{}, errors.New("unexpected response"),
 			reported("READONLY You can't write against a read only replica."), reported("REDIRECT 10.0.0.1:6379"), &TooFewReplicasError{},
+			reported("CLUSTERDOWN Hash slot not served"), errors.New("redis: cluster has no nodes"),
 		},
 	} {
 		for _, err := range errs {

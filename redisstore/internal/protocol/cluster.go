@@ -23,7 +23,14 @@ func ServerOf(ctx context.Context, client Conn, key string) (Conn, error) {
 	if c == nil {
 		return client, nil
 	}
-	return c.MasterForKey(ctx, key)
+	return MasterOf(ctx, c, key)
+}
+
+// MasterOf is like [ServerOf] for a cluster. If the slot map has no usable master, it starts a reload.
+func MasterOf(ctx context.Context, c *redis.ClusterClient, key string) (*redis.Client, error) {
+	master, err := c.MasterForKey(ctx, key)
+	ReloadSlots(ctx, c, err)
+	return master, err
 }
 
 // ReloadSlots reloads a cluster client's slot map after a redirect or a connection error. On its own, the
