@@ -26,10 +26,13 @@ func ServerOf(ctx context.Context, client Conn, key string) (Conn, error) {
 	return MasterOf(ctx, c, key)
 }
 
-// MasterOf is like [ServerOf] for a cluster. If the slot map has no usable master, it starts a reload.
+// MasterOf is like [ServerOf] for a cluster. It starts a reload if the slot map is empty, which
+// go-redis does not do.
 func MasterOf(ctx context.Context, c *redis.ClusterClient, key string) (*redis.Client, error) {
 	master, err := c.MasterForKey(ctx, key)
-	ReloadSlots(ctx, c, err)
+	if err != nil && strings.Contains(err.Error(), "cluster has no nodes") {
+		c.ReloadState(ctx)
+	}
 	return master, err
 }
 
@@ -42,7 +45,7 @@ func ReloadSlots(ctx context.Context, client Conn, err error) {
 	}
 	switch ServerCode(err) {
 	case "", "MOVED", "ASK", "READONLY", "CLUSTERDOWN", "LOADING":
-		c.ReloadState(ctx) // asynchronous, and at most five times a second
+		c.ReloadState(ctx) // asynchronous, and one at a time
 	}
 }
 
