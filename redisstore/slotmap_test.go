@@ -36,7 +36,7 @@ func TestEmptySlotMapIsReloaded(t *testing.T) {
 			if loads.Add(1) == 1 {
 				return nil, nil
 			}
-			return source.ClusterSlots(ctx).Result()
+			return source.ClusterSlots(ctx).Result() //nolint:staticcheck // the option needs this format
 		},
 	})
 	t.Cleanup(func() { _ = client.Close() })
