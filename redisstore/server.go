@@ -7,7 +7,6 @@ import (
 
 	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/bound"
-	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
 // A server has the queues for one Redis server. Each master of a cluster has its own, so one that
@@ -44,7 +43,7 @@ func (s *Store) masterFor(ctx context.Context, name string) (*redis.Client, erro
 	if s.kind.Cluster == nil {
 		return nil, nil
 	}
-	lookUp := func() (*redis.Client, error) { return protocol.MasterOf(ctx, s.kind.Cluster, s.keys.lock(name)) }
+	lookUp := func() (*redis.Client, error) { return s.kind.Cluster.MasterForKey(ctx, s.keys.lock(name)) }
 	if s.responded.Load() {
 		return lookUp()
 	}

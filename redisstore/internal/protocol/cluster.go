@@ -23,17 +23,7 @@ func ServerOf(ctx context.Context, client Conn, key string) (Conn, error) {
 	if c == nil {
 		return client, nil
 	}
-	return MasterOf(ctx, c, key)
-}
-
-// MasterOf is like [ServerOf] for a cluster. It starts a reload if the slot map is empty, which
-// go-redis does not do.
-func MasterOf(ctx context.Context, c *redis.ClusterClient, key string) (*redis.Client, error) {
-	master, err := c.MasterForKey(ctx, key)
-	if err != nil && strings.Contains(err.Error(), "cluster has no nodes") {
-		c.ReloadState(ctx)
-	}
-	return master, err
+	return c.MasterForKey(ctx, key)
 }
 
 // ReloadSlots reloads a cluster client's slot map after a redirect or a connection error. On its own, the
