@@ -89,33 +89,42 @@ def assert_renews(held):
     until(renewed)
 
 
-def assert_renews_after_expiry(held):
-    """The first login may share a request for the password that began before the token expired."""
-    try:
-        assert_renews(held)
-    except redlatch.LockError as error:
-        if "denied access" not in str(error):
-            raise
+def await_background_logins(admin_url):
+    """Wait for the agent's subscription, which is the last connection that a hold opens on Redis.
+
+    A login that is in progress when its token expires is rejected.
+    """
+    import redis
+
+    with redis.Redis.from_url(admin_url) as admin:
+        until(admin.pubsub_channels)
+
+
+def test_hold_on_redis_survives_the_expiry_of_its_token(redis_login, private_redis_url):
+    url, tokens = redis_login
+    with redlatch.Client(url, password=tokens) as client, client.lock("x", ttl=300) as held:
+        await_background_logins(private_redis_url)
+        tokens.expire()
         assert_renews(held)
 
 
-@pytest.mark.parametrize("login", ["redis_login", "postgres_login"])
-def test_hold_survives_a_reconnection_after_its_token_expired(login, request):
-    url, tokens = request.getfixturevalue(login)
+def test_hold_on_postgres_survives_the_expiry_of_two_tokens(postgres_login):
+    url, tokens = postgres_login
     with redlatch.Client(url, password=tokens) as client, client.lock("x", ttl=300) as held:
         for _ in range(2):
             tokens.expire()
-            assert_renews_after_expiry(held)
+            assert_renews(held)
 
 
-def test_event_loop_uses_a_new_token(redis_login):
+def test_event_loop_uses_a_new_token(redis_login, private_redis_url):
     url, tokens = redis_login
     redlatch.configure(url, password=tokens)
 
     async def main():
         async with redlatch.lock("x", ttl=300) as held:
+            await asyncio.to_thread(await_background_logins, private_redis_url)
             tokens.expire()
-            await asyncio.to_thread(assert_renews_after_expiry, held)
+            await asyncio.to_thread(assert_renews, held)
 
     asyncio.run(main())
 
