@@ -62,18 +62,26 @@ func TestGrantDoesNotWaitForTheWaitersRenewal(t *testing.T) {
 	}
 }
 
-// The waiter's claim expires during its last renewal, and joins again.
-func TestExpiredWaiterGivesUpOnTime(t *testing.T) {
+func TestWaiterThatJoinsAgainGivesUpOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const wait = shortTTL + ms
-		store := hungRenewals{Store: memstore.New()}
+		store := hungRenewals{memstore.New(), make(chan struct{})}
 		mustLock(t, locker(t, store.Store, redlatch.Config{}), "x", redlatch.Options{})
-		ctx, cancel := context.WithCancel(t.Context()) // a deadline would cause a poll, which extends the claim
-		time.AfterFunc(wait, cancel)
-		start := time.Now()
-		_, err := locker(t, store, redlatch.Config{}).Lock(ctx, "x", redlatch.Options{TTL: shortTTL})
-		mustBe(t, err, context.Canceled)
-		if late := time.Since(start) - wait; late > withdrawalTime {
+		l := locker(t, store, redlatch.Config{})
+		ctx, cancel := context.WithCancel(t.Context())
+		result := make(chan error)
+		go func() {
+			_, err := l.Lock(ctx, "x", redlatch.Options{Shared: true}) // a writer would get its old ticket back
+			result <- err
+		}()
+		<-store.began
+		waiter := must(store.Inspect(ctx, "x")).Claims[1]
+		must(store.Leave(ctx, "x", waiter.ID, 0, lease.Seal{})) // as if it had expired
+		synctest.Wait()
+
+		canceled := time.Now()
+		cancel()
+		mustBe(t, <-result, context.Canceled)
+		if late := time.Since(canceled); late > withdrawalTime {
 			t.Errorf("Lock returned %v late", late)
 		}
 	})
