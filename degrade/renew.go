@@ -129,14 +129,16 @@ func (s *Store) renewed(ref driver.Ref, k *claim, out driver.Outcome) driver.Out
 	}
 	s.mu.Lock()
 	k.expires = max(k.expires, elapsed.Now().Add(ref.TTL))
-	degraded, waits, cause, lost := k.cause != nil && k.primaryTicket == 0, k.ticket == 0, k.cause, k.lost
+	degraded, cause, lost := k.cause != nil && k.primaryTicket == 0, k.cause, k.lost
+	wasWaiting := ref.Token.Ticket == 0 || k.ticket == 0
 	s.mu.Unlock()
 	switch {
 	case lost != nil:
 		s.removeClaim(ref.Name, ref.Token.ID)
 		return driver.Outcome{Standing: *lost}
-	case waits:
-		// The claim is in the local queue, or holds the local lock and waits for the primary.
+	case wasWaiting:
+		// The claim was in the local queue, or held the local lock and waited for the primary. It may
+		// have been granted since then, so the outcome must not end it.
 		out.Ticket, out.Room = 0, 0
 		if out.State == lease.Held {
 			out.State = lease.Waiting
