@@ -7,7 +7,8 @@ from contextlib import suppress
 import pytest
 
 import redlatch
-from support import LONG, command, lose, until
+from redlatch._system import _platform
+from support import LONG, command, kill_agent, lose, until
 
 
 def test_profile_selects_settings(monkeypatch, tmp_path):
@@ -58,6 +59,46 @@ def test_failing_callback_affects_no_lock(caplog):
     with redlatch.Client(on_event=lambda event: 1 / 0) as client, client.lock("x") as held:
         held.check()
     assert caplog.text.count("on_event failed") == 2
+
+
+def slow_callback_client(monkeypatch, *, loses_lock):
+    """Return a client and its events. The callback for a new hold outlasts the lease."""
+    events, now = [], _platform.now
+
+    def on_event(event):
+        if event.name == "earlier":
+            return
+        events.append(event.kind)
+        if event.kind == "acquired":
+            monkeypatch.setattr(_platform, "now", lambda: now() + 3600)
+            if loses_lock:
+                kill_agent(earlier)
+
+    client = redlatch.Client(on_event=on_event)
+    earlier = client.acquire("earlier")
+    earlier.release()
+    return client, events
+
+
+@pytest.mark.parametrize(("function", "options"), [("lock", {}), ("once", {"every": 3600})])
+def test_block_does_not_start_after_a_loss_during_the_callback(monkeypatch, function, options):
+    client, events = slow_callback_client(monkeypatch, loses_lock=True)
+    with client, pytest.raises(redlatch.LockLost), getattr(client, function)("x", **options):
+        events.append("started")
+    assert events == ["acquired", "lost"]
+
+
+def test_slow_callback_keeps_a_renewed_lock(monkeypatch):
+    client, events = slow_callback_client(monkeypatch, loses_lock=False)
+    with client, client.lock("x"):
+        events.append("started")
+    assert events == ["acquired", "started", "released"]
+
+
+def test_fill_loads_after_a_loss_during_the_callback(monkeypatch):
+    client, _ = slow_callback_client(monkeypatch, loses_lock=True)
+    with client:
+        assert client.fill("x", lambda: "value", keep=60) == "value"
 
 
 def test_remaining_follows_the_lease():
