@@ -154,7 +154,7 @@ class RedisPy:
                 raise AssertionError("a converted lock has no expiry, although adopt has a ttl")
             return max(remaining_ms, 0) / 1000
         # While the master changes, the client cannot know which server to ask.
-        if master and await self._has_token(master, lock) and await self._master() == master:
+        if master and await self._has_token(master, lock) and await self._is_current(master):
             raise Misread("owned() is False, but the master has the lock's token")
         raise Lost("owned() is False")
 
@@ -165,13 +165,25 @@ class RedisPy:
         return await _result(self._sentinel.discover_master(self._service))
 
     async def _has_token(self, address: tuple[str, int], lock: Any) -> bool:
-        """Report whether the server is a master and has the lock.
-
-        Sentinel can still name a server that has been demoted, which receives the token late.
-        """
         async with _entered(self._client_of(address), self._asyncio) as server:
-            is_master = (await _result(server.role()))[0] == b"master"
-            return is_master and await _result(server.get(lock.name)) == lock.local.token
+            return await _result(server.get(lock.name)) == lock.local.token
+
+    async def _is_current(self, master: tuple[str, int]) -> bool:
+        """Report whether no Sentinel has replaced the master.
+
+        discover_master cannot tell. It reads SENTINEL MASTERS, which names the former master until
+        the failover ends. GET-MASTER-ADDR-BY-NAME changes at the promotion.
+
+            the agent locks on the new master
+            discover_master names the former master, where owned() is False
+            the former master becomes a replica, and receives the token
+        """
+        for sentinel in list(self._sentinel.sentinels):  # discover_master reorders them
+            query = sentinel.execute_command("SENTINEL GET-MASTER-ADDR-BY-NAME", self._service)
+            _, port = await _result(query)
+            if port != master[1]:
+                return False
+        return True
 
 
 @contextmanager
