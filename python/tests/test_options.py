@@ -1,5 +1,6 @@
 """Events and the less common options."""
 
+import asyncio
 import json
 import threading
 from contextlib import suppress
@@ -85,6 +86,18 @@ def test_block_does_not_start_after_a_loss_during_the_callback(monkeypatch, func
     client, events = slow_callback_client(monkeypatch, loses_lock=True)
     with client, pytest.raises(redlatch.LockLost), getattr(client, function)("x", **options):
         events.append("started")
+    assert events == ["acquired", "lost"]
+
+
+def test_asyncio_block_does_not_start_after_a_loss_during_the_callback(monkeypatch):
+    client, events = slow_callback_client(monkeypatch, loses_lock=True)
+
+    async def enter():
+        async with client.lock("x"):
+            events.append("started")
+
+    with client, pytest.raises(redlatch.LockLost):
+        asyncio.run(enter())
     assert events == ["acquired", "lost"]
 
 
