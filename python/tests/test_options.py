@@ -8,6 +8,7 @@ from contextlib import suppress
 import pytest
 
 import redlatch
+from redlatch._holds import _watch
 from redlatch._system import _platform
 from support import LONG, command, kill_agent, lose, until
 
@@ -65,6 +66,8 @@ def test_failing_callback_affects_no_lock(caplog):
 def slow_callback_client(monkeypatch, *, loses_lock):
     """Return a client and its events. The callback for a new hold outlasts the lease."""
     events, now = [], _platform.now
+    # A watcher that is scheduled by the advanced clock would delay those of all later tests.
+    monkeypatch.setattr(_watch, "in_thread", lambda _: None)
 
     def on_event(event):
         if event.name == "earlier":
