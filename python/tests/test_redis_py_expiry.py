@@ -3,6 +3,7 @@
 # ruff: noqa: F811
 
 import asyncio
+import gc
 import math
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -132,6 +133,7 @@ async def test_dropped_lock_expires_as_without_ttl(
             await result(getattr(lock, method)(*args))
         agent, token = lock.local.hold._agent, lock.local.token
         del lock
+        gc.collect()  # a NOSCRIPT error of redis.asyncio can leave a cycle that refers to the lock
         stop_agent(agent)
     assert old.get(name) == token and old.ttl(name) == about(expiry)
 
