@@ -125,14 +125,16 @@ func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 
 // Words are counted as by wc -w, so code and tables count too. A single page has no limit, because
 // such a limit rewards compressed sentences.
-func TestMarkdownStaysWithinWordLimit(t *testing.T) {
-	const maxWords = 80_000
+func TestManualStaysWithinWordLimit(t *testing.T) {
+	const maxWords = 52_000
 	words := 0
-	for _, text := range markdownFiles(t) {
-		words += len(strings.Fields(text))
+	for path, text := range markdownFiles(t) {
+		if strings.HasPrefix(path, "docs/") {
+			words += len(strings.Fields(text))
+		}
 	}
 	if words > maxWords {
-		t.Errorf("the Markdown files have %d words, want at most %d: remove a topic or a repetition", words, maxWords)
+		t.Errorf("the pages in docs have %d words, want at most %d: remove a topic or a repetition", words, maxWords)
 	}
 }
 
