@@ -1,0 +1,22 @@
+"""Uses all that the Python package gained in ba623f34. Do not change it.
+
+Its argument is the URL of an empty Redis server.
+"""
+
+import sys
+
+import redlatch
+
+URL = sys.argv[1]
+
+
+def url_of_django_environ():
+    cache_url = URL + "?client_class=django_redis.client.DefaultClient"
+    with redlatch.Client(cache_url) as client, redlatch.Client(URL) as observer:
+        with client.lock("report"):
+            assert observer.who("report").holders
+
+
+if __name__ == "__main__":
+    url_of_django_environ()
+    print("finished")
