@@ -85,6 +85,53 @@ func TestDoRunsNothingWithoutTheLock(t *testing.T) {
 	})
 }
 
+func TestDoRunsNothingAfterALossDuringACallback(t *testing.T) {
+	for _, callback := range []string{"Waited", "Acquired"} {
+		t.Run(callback, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				_, rival, store := pair(t)
+				var taken *redlatch.Held
+				loseLock := func(redlatch.Event) {
+					store.set(func(m *faultyStore) { m.down = true })
+					taken = mustLock(t, rival, "x", redlatch.Options{})
+					store.set(func(m *faultyStore) { m.down = false })
+				}
+				observer := redlatch.Observer{Waited: loseLock}
+				if callback == "Acquired" {
+					observer = redlatch.Observer{Acquired: loseLock}
+				}
+				first := mustLock(t, rival, "x", redlatch.Options{})
+				time.AfterFunc(time.Second, func() { _ = first.Unlock() })
+
+				l := locker(t, store, redlatch.Config{Observer: observer})
+				err := l.Do(t.Context(), "x", redlatch.Options{}, mustNotRun(t))
+				mustBe(t, err, redlatch.ErrLost)
+				mustUnlock(t, taken)
+			})
+		})
+	}
+}
+
+// The store still has the claim, so a release with HoldAtLeast would block the next attempt.
+func TestDoThatRunsNothingIgnoresHoldAtLeast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, rival, store := pair(t)
+		outlastTrust := func(redlatch.Event) { time.Sleep(trustOf(ttl)) }
+		l := locker(t, store, redlatch.Config{Observer: redlatch.Observer{Acquired: outlastTrust}})
+		err := l.Do(t.Context(), "x", redlatch.Options{TTL: ttl, NoRenew: true, HoldAtLeast: time.Hour}, mustNotRun(t))
+		mustBe(t, err, redlatch.ErrLost)
+		mustUnlock(t, mustLock(t, rival, "x", redlatch.Options{MaxWait: ttl}))
+	})
+}
+
+// mustNotRun returns a function for Do that fails the test.
+func mustNotRun(t *testing.T) func(context.Context, *redlatch.Held) error {
+	return func(context.Context, *redlatch.Held) error {
+		t.Error("Do called its function without the lock")
+		return nil
+	}
+}
+
 func TestDoReturnsTheErrorOfFn(t *testing.T) {
 	a, _, _ := pair(t)
 	mine := errors.New("mine")

@@ -477,3 +477,55 @@ func TestOutageInLeadDoesNotEndTheCampaign(t *testing.T) {
 		})
 	}
 }
+
+func TestLossDuringACallbackStartsNoWork(t *testing.T) {
+	tests := []struct {
+		slowCallback string
+		want         []string
+	}{
+		{"Acquired", []string{"changed to true", "leads", "changed to false"}},
+		{"Changed", []string{"changed to true", "changed to false", "changed to true", "leads", "changed to false"}},
+	}
+	for _, tt := range tests {
+		t.Run(tt.slowCallback, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				if got := campaignWithLossDuring(t, tt.slowCallback); !slices.Equal(got, tt.want) {
+					t.Errorf("the events are %q, want %q", got, tt.want)
+				}
+			})
+		})
+	}
+}
+
+// campaignWithLossDuring runs a campaign whose first lease expires during the named callback. The
+// leader resigns as soon as it leads.
+func campaignWithLossDuring(t *testing.T, slowCallback string) []string {
+	store := &partitionedStore{Store: memstore.New()}
+	loseLockOnce := sync.OnceFunc(func() {
+		store.off.Store(true)
+		time.Sleep(2 * redlatch.DefaultTTL)
+		store.off.Store(false)
+	})
+	enter := func(callback string) {
+		if callback == slowCallback {
+			loseLockOnce()
+		}
+	}
+	locks, err := redlatch.New(store, redlatch.Config{Observer: redlatch.Observer{Acquired: func(redlatch.Event) { enter("Acquired") }}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log events
+	changed := func(leads bool) {
+		log.add("changed to %v", leads)
+		enter("Changed")
+	}
+	err = elect.Run(t.Context(), locks, "leader", elect.Options{Changed: changed}, func(context.Context, *redlatch.Held) error {
+		log.add("leads")
+		return nil
+	})
+	if err != nil {
+		t.Errorf("Run = %v, want nil", err)
+	}
+	return log.snapshot()
+}
