@@ -131,48 +131,66 @@ func (f foreignHolder) Inspect(context.Context, string) (lease.Queue, error) {
 	return lease.Queue{Claims: []lease.Entry{{Foreign: f.token, Granted: time.Now()}}}, nil
 }
 
-func TestErrorMessagesAreActionable(t *testing.T) {
+func TestNilStoreIsInvalid(t *testing.T) {
+	_, err := redlatch.New(nil, redlatch.Config{})
+	mustBe(t, err, redlatch.ErrInvalid)
+}
+
+func TestErrorSuggestsAUnitForABareTTL(t *testing.T) {
+	l := locker(t, memstore.New(), redlatch.Config{})
+	_, err := l.Lock(t.Context(), "x", redlatch.Options{TTL: 30})
+	mustBe(t, err, redlatch.ErrInvalid)
+	if text := err.Error(); !strings.Contains(text, "30ns") || !strings.Contains(text, "30*time.Second") {
+		t.Errorf("the message is %q, want the TTL and the same number in seconds", text)
+	}
+}
+
+func TestErrorAbridgesALongName(t *testing.T) {
+	l := locker(t, memstore.New(), redlatch.Config{})
+	_, err := l.Lock(t.Context(), strings.Repeat("n", 1<<20), redlatch.Options{})
+	if text := err.Error(); len(text) > 300 || !strings.Contains(text, "1048576") {
+		t.Errorf("the message has %d bytes, want a short one with the name's length: %.300q", len(text), text)
+	}
+}
+
+func TestHeldErrorFromInsideDoNamesTheInnerLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, err := redlatch.New(nil, redlatch.Config{})
-		mustBe(t, err, redlatch.ErrInvalid)
-
 		a, b, _ := pair(t)
-		_, err = a.Lock(t.Context(), "x", redlatch.Options{TTL: 30})
-		mustBe(t, err, redlatch.ErrInvalid)
-		if text := err.Error(); !strings.Contains(text, "30ns") || !strings.Contains(text, "30*time.Second") {
-			t.Errorf("a TTL without a unit: %q", text)
-		}
-		_, err = a.Lock(t.Context(), strings.Repeat("n", 1<<20), redlatch.Options{})
-		if text := err.Error(); len(text) > 300 || !strings.Contains(text, "1048576") {
-			t.Errorf("%d bytes about a name that is too long: %.300q", len(text), text)
-		}
-
-		// fn's error concerns a different lock.
 		inner := mustLock(t, b, "inner", redlatch.Options{})
-		err = a.Do(t.Context(), "outer", redlatch.Options{}, func(ctx context.Context, _ *redlatch.Held) error {
+		err := a.Do(t.Context(), "outer", redlatch.Options{}, func(ctx context.Context, _ *redlatch.Held) error {
 			_, err := a.TryLock(ctx, "inner", redlatch.Options{})
 			return err
 		})
-		var held *redlatch.HeldError
-		if !errors.As(err, &held) || held.Name != "inner" {
-			t.Errorf("%v names %+v", err, held)
+		if held, ok := errors.AsType[*redlatch.HeldError](err); !ok || held.Name != "inner" {
+			t.Errorf("Do = %v, which names %+v; want the inner lock", err, held)
 		}
 		mustUnlock(t, inner)
-
-		if _, err := a.Break(t.Context(), "inner", redlatch.BreakOptions{}); !errors.Is(err, redlatch.ErrNotHeld) {
-			t.Error(err)
-		}
-		seal := &redlatch.SealedError{Seal: lease.Seal{By: "ops", For: time.Second}}
-		loss := &lease.Loss{Why: lease.Broken, By: "ops"}
-		for _, text := range []string{seal.Error(), loss.String()} {
-			if strings.Contains(text, "()") || strings.HasSuffix(text, ": ") {
-				t.Errorf("no reason was given: %q", text)
-			}
-		}
-		if name := (lease.Owner{}).String(); name != "another program" {
-			t.Errorf("an empty owner is shown as %q", name)
-		}
 	})
+}
+
+func TestBreakOfAReleasedLockIsErrNotHeld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, _ := pair(t)
+		mustUnlock(t, mustLock(t, b, "x", redlatch.Options{}))
+		_, err := a.Break(t.Context(), "x", redlatch.BreakOptions{})
+		mustBe(t, err, redlatch.ErrNotHeld)
+	})
+}
+
+func TestMessagesOmitAMissingReason(t *testing.T) {
+	seal := &redlatch.SealedError{Seal: lease.Seal{By: "ops", For: time.Second}}
+	loss := &lease.Loss{Why: lease.Broken, By: "ops"}
+	for _, text := range []string{seal.Error(), loss.String()} {
+		if strings.Contains(text, "()") || strings.HasSuffix(text, ": ") {
+			t.Errorf("the message %q has an empty reason", text)
+		}
+	}
+}
+
+func TestEmptyOwnerIsShownAsAnotherProgram(t *testing.T) {
+	if name := (lease.Owner{}).String(); name != "another program" {
+		t.Errorf("an empty owner is shown as %q", name)
+	}
 }
 
 func TestRefusalBeginsWithItsCause(t *testing.T) {

@@ -43,45 +43,81 @@ func countWarnings(t *testing.T) *warnings {
 	return w
 }
 
+// A failure returns the error of a call to a faultyStore.
+type failure func(context.Context) error
+
+func refuse(context.Context) error { return errors.New("connection refused") }
+
+func hang(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func stayBusy(ctx context.Context) error {
+	<-ctx.Done()
+	return &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Crowded: true}
+}
+
+func reportFullQueue(context.Context) error { return lease.ErrQueueFull }
+
+// A retryPolicy has the settings that decide how long a campaign retries a failed call.
+type retryPolicy struct {
+	onUnavailable redlatch.OnUnavailable
+	retryFor      time.Duration
+}
+
+var retryPolicies = []retryPolicy{
+	{redlatch.Fail, 0},
+	{redlatch.Fail, time.Second},
+	{redlatch.Fail, 24 * time.Hour},
+	{redlatch.Wait, 0},
+	{redlatch.Wait, time.Second},
+	{redlatch.Wait, 24 * time.Hour},
+}
+
 func TestEachSeriesOfFailuresIsLoggedOnce(t *testing.T) {
-	faults := map[string]struct {
-		fail     func(context.Context) error
-		warnings int64
+	tests := []struct {
+		name              string
+		fail              failure
+		warningsPerSeries int64
 	}{
-		"refused": {func(context.Context) error { return errors.New("connection refused") }, 1},
-		"hung":    {func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 1},
-		"busy": {func(ctx context.Context) error {
-			<-ctx.Done()
-			return &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Crowded: true}
-		}, 0},
-		"full queue": {func(context.Context) error { return lease.ErrQueueFull }, 0},
+		{"refused", refuse, 1},
+		{"hung", hang, 1},
+		{"busy", stayBusy, 0},
+		{"full queue", reportFullQueue, 0},
 	}
-	for name, fault := range faults {
-		for _, onUnavailable := range []redlatch.OnUnavailable{redlatch.Fail, redlatch.Wait} {
-			for _, retryFor := range []time.Duration{0, time.Second, 24 * time.Hour} {
-				t.Run(fmt.Sprint(name, "/", onUnavailable, "/", retryFor), func(t *testing.T) {
-					logged := countWarnings(t)
-					synctest.Test(t, func(t *testing.T) {
-						setFailing := startStandby(t, redlatch.Config{OnUnavailable: onUnavailable}, retryFor, fault.fail)
-						for series := range int64(3) {
-							want := (series + 1) * fault.warnings
-							for _, failing := range []bool{true, false} {
-								setFailing(failing)
-								time.Sleep(10 * time.Minute)
-								if got := logged.Load(); got != want {
-									t.Fatalf("series %d, failing is %v: %d warnings, want %d", series+1, failing, got, want)
-								}
-							}
-						}
-					})
-				})
-			}
+	for _, tt := range tests {
+		for _, policy := range retryPolicies {
+			t.Run(fmt.Sprint(tt.name, "/", policy.onUnavailable, "/", policy.retryFor), func(t *testing.T) {
+				checkWarningsPerSeries(t, policy, tt.fail, tt.warningsPerSeries)
+			})
 		}
 	}
 }
 
+// checkWarningsPerSeries lets a standby's store fail and recover three times.
+func checkWarningsPerSeries(t *testing.T, policy retryPolicy, fail failure, warningsPerSeries int64) {
+	logged := countWarnings(t)
+	synctest.Test(t, func(t *testing.T) {
+		setFailing := startStandby(t, redlatch.Config{OnUnavailable: policy.onUnavailable}, policy.retryFor, fail)
+		for series := int64(1); series <= 3; series++ {
+			setFailing(true)
+			time.Sleep(10 * time.Minute)
+			afterFailures := logged.Load()
+
+			setFailing(false)
+			time.Sleep(10 * time.Minute)
+			afterRecovery := logged.Load()
+
+			if want := series * warningsPerSeries; afterFailures != want || afterRecovery != want {
+				t.Fatalf("series %d: %d warnings after the failures and %d after the recovery, want %d", series, afterFailures, afterRecovery, want)
+			}
+		}
+	})
+}
+
 // startStandby starts a campaign behind a leader. Its store fails until setFailing is called.
-func startStandby(t *testing.T, config redlatch.Config, retryFor time.Duration, fail func(context.Context) error) (setFailing func(bool)) {
+func startStandby(t *testing.T, config redlatch.Config, retryFor time.Duration, fail failure) (setFailing func(bool)) {
 	shared := memstore.New()
 	leader := newLocker(t, shared, "leader")
 	if _, err := leader.Lock(t.Context(), "scheduler", redlatch.Options{}); err != nil {
@@ -112,7 +148,7 @@ func startStandby(t *testing.T, config redlatch.Config, retryFor time.Duration, 
 type faultyStore struct {
 	driver.Store
 
-	fail    func(context.Context) error
+	fail    failure
 	failing atomic.Bool
 }
 
@@ -146,39 +182,36 @@ func (s *faultyStore) Wait(ctx context.Context, name, id string, rev uint64) (le
 }
 
 func TestStandbyKeepsItsClaimInAnOutage(t *testing.T) {
-	for name, tt := range map[string]struct {
-		onUnavailable redlatch.OnUnavailable
-		retryFor      time.Duration
-	}{
-		"RetryFor":      {redlatch.Fail, time.Hour},
-		"OnUnavailable": {redlatch.Wait, 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			countWarnings(t)
-			synctest.Test(t, func(t *testing.T) {
-				var refused atomic.Int64
-				config := redlatch.Config{
-					OnUnavailable: tt.onUnavailable,
-					Observer:      redlatch.Observer{Refused: func(redlatch.Event) { refused.Add(1) }},
-				}
-				setFailing := startStandby(t, config, tt.retryFor, func(context.Context) error { return errors.New("connection refused") })
-				for _, failing := range []bool{false, true, false} {
-					setFailing(failing)
-					time.Sleep(10 * time.Minute)
-				}
-				if n := refused.Load(); n != 0 {
-					t.Errorf("the standby left the queue %d times", n)
-				}
-			})
-		})
-	}
+	t.Run("RetryFor", func(t *testing.T) {
+		checkStandbyKeepsItsClaim(t, retryPolicy{onUnavailable: redlatch.Fail, retryFor: time.Hour})
+	})
+	t.Run("OnUnavailable", func(t *testing.T) { checkStandbyKeepsItsClaim(t, retryPolicy{onUnavailable: redlatch.Wait}) })
+}
+
+func checkStandbyKeepsItsClaim(t *testing.T, policy retryPolicy) {
+	countWarnings(t)
+	synctest.Test(t, func(t *testing.T) {
+		var refused atomic.Int64
+		config := redlatch.Config{
+			OnUnavailable: policy.onUnavailable,
+			Observer:      redlatch.Observer{Refused: func(redlatch.Event) { refused.Add(1) }},
+		}
+		setFailing := startStandby(t, config, policy.retryFor, refuse)
+		for _, failing := range []bool{false, true, false} {
+			setFailing(failing)
+			time.Sleep(10 * time.Minute)
+		}
+		if n := refused.Load(); n != 0 {
+			t.Errorf("the standby left the queue %d times", n)
+		}
+	})
 }
 
 // The leader acquires a free lock with one call, and its term is short.
 func TestTermEndsASeriesOfFailures(t *testing.T) {
 	logged := countWarnings(t)
 	synctest.Test(t, func(t *testing.T) {
-		store := &faultyStore{Store: memstore.New(), fail: func(context.Context) error { return errors.New("connection refused") }}
+		store := &faultyStore{Store: memstore.New(), fail: refuse}
 		locks := newLocker(t, store, "leader")
 		for series := range int64(3) {
 			store.failing.Store(true)
@@ -215,7 +248,7 @@ func TestGrantsThatArriveTooLateAreLogged(t *testing.T) {
 
 func TestPlainLockLogsNoFailure(t *testing.T) {
 	logged := countWarnings(t)
-	store := &faultyStore{Store: memstore.New(), fail: func(context.Context) error { return errors.New("connection refused") }}
+	store := &faultyStore{Store: memstore.New(), fail: refuse}
 	store.failing.Store(true)
 	_, err := newLocker(t, store, "worker").Lock(t.Context(), "scheduler", redlatch.Options{})
 	if !errors.Is(err, redlatch.ErrUnavailable) || logged.Load() != 0 {
