@@ -88,7 +88,8 @@ func (t Text) Record(name string, now time.Time) (*Record, error) {
 		return nil, fmt.Errorf("%w: %w", ErrBroken, err)
 	}
 	r := New(name, t.Last)
-	r.Queue.Now, r.Queue.Claims = now, slices.Grow(r.Queue.Claims, len(t.Claims))
+	r.Queue.Now = now
+	r.Queue.Claims = slices.Grow(r.Queue.Claims, len(t.Claims))
 	for id, until := range t.Left {
 		r.Queue.SetLeft(id, time.UnixMicro(until))
 	}

@@ -41,7 +41,6 @@ func (q *mysqlQuery) addAll(query string) error {
 
 // add applies one parameter. Its error must not quote the value.
 func (q *mysqlQuery) add(name, value string) error {
-	lower := strings.ToLower(value)
 	switch normalize(name) {
 	case "user":
 		return setOnce(&q.url.User, value)
@@ -62,22 +61,28 @@ func (q *mysqlQuery) add(name, value string) error {
 		q.url.NoNativePassword = !allow
 		return err
 	case "authplugin", "defaultauthenticationplugin":
-		return supportedIf(lower == "mysql_native_password" || strings.HasSuffix(lower, "sha2_password") || lower == "sha256_password",
-			"the server selects the plugin; for mysql_clear_password, use allowCleartextPasswords=true")
+		if !isAutomaticPlugin(value) {
+			return notSupported("the server selects the plugin; for mysql_clear_password, use allowCleartextPasswords=true")
+		}
+		return nil
 	case "allowpublickeyretrieval":
-		allow, _ := parseSwitch(value)
-		return supportedIf(allow, "a connection without TLS requests the key; use ssl-mode=VERIFY_IDENTITY instead")
-	case "initcommand": // another statement could select a database
-		return supportedIf(strings.HasPrefix(lower, "set") && !strings.Contains(lower, "role") && !strings.Contains(strings.TrimSuffix(lower, ";"), ";"),
-			"no statement is run, and only one that sets variables can be ignored")
+		if allow, _ := parseSwitch(value); !allow {
+			return notSupported("a connection without TLS requests the key; use ssl-mode=VERIFY_IDENTITY instead")
+		}
+		return nil
+	case "initcommand":
+		if !onlySetsVariables(value) {
+			return notSupported("no statement is run, and only one that sets variables can be ignored")
+		}
+		return nil
 	case "host", "port":
-		return supportedIf(false, "put the host and the port before the database")
+		return notSupported("put the host and the port before the database")
 	case "readdefaultfile", "readdefaultgroup", "optionfiles":
-		return supportedIf(false, "option files are not read; use password_file= for the password")
+		return notSupported("option files are not read; use password_file= for the password")
 	case "password1", "password2", "password3":
-		return supportedIf(false, "use an account with one authentication factor")
+		return notSupported("use an account with one authentication factor")
 	case "prefix":
-		return supportedIf(false, "use --namespace")
+		return notSupported("use --namespace")
 	}
 	return q.addTLS(name, value)
 }
@@ -90,11 +95,24 @@ func setOnce(setting *string, value string) error {
 	return nil
 }
 
-func supportedIf(ok bool, remedy string) error {
-	if ok {
-		return nil
+func notSupported(remedy string) error { return errors.New("not supported: " + remedy) }
+
+// isAutomaticPlugin reports whether the driver uses the authentication plugin whenever the server
+// requests it.
+func isAutomaticPlugin(name string) bool {
+	name = strings.ToLower(name)
+	return name == "mysql_native_password" || name == "sha256_password" || strings.HasSuffix(name, "sha2_password")
+}
+
+// onlySetsVariables reports whether sql is one SET statement that leaves the privileges unchanged.
+// Another statement could select a database.
+func onlySetsVariables(sql string) bool {
+	statement := strings.TrimSuffix(strings.ToLower(sql), ";")
+	if strings.Contains(statement, ";") { // a second statement follows
+		return false
 	}
-	return errors.New("not supported: " + remedy)
+	setsRole := strings.Contains(statement, "role")
+	return strings.HasPrefix(statement, "set") && !setsRole
 }
 
 // parseSwitch is like parseBool, and also accepts the yes and no of JDBC and SQLAlchemy.
