@@ -66,6 +66,13 @@ def test_reentrant_lock_has_the_fence_of_its_own_name():
         assert (inner.name, inner.fence) == ("b", held.fences["b"])
 
 
+def test_reentrant_acquire_has_the_fence_of_its_own_name():
+    with redlatch.lock_all(["a", "b"]) as held:
+        inner = redlatch.acquire("b", reentrant=True)
+        assert (inner.name, inner.fence) == ("b", held.fences["b"])
+        inner.release()
+
+
 @pytest.mark.parametrize("names", ["ab", [], ["a", ""], ["a", 1], None])
 def test_invalid_names_are_rejected(names):
     with pytest.raises((TypeError, ValueError)):
