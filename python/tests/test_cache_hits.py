@@ -24,11 +24,6 @@ from support import LONG, DictCache, until
 
 
 @pytest.fixture(autouse=True)
-def no_earlier_rejections(monkeypatch):
-    monkeypatch.setattr("redlatch._cache._combined_reads._rejected", set())
-
-
-@pytest.fixture(autouse=True)
 def django_settings():
     """Configure Django, which django-redis requires, and undo that afterwards."""
     previous, settings._wrapped = settings._wrapped, empty

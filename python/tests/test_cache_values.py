@@ -41,8 +41,7 @@ def test_changed_result_causes_one_warning(value):
     assert warned_files(warned) == [__file__]
 
 
-def test_fill_warns_once_for_each_load_function(monkeypatch):
-    monkeypatch.setattr("redlatch._cache._codec._warned", set())  # Windows runs this test twice
+def test_fill_warns_once_for_each_load_function():
 
     async def load():
         return (1,)

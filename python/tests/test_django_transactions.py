@@ -33,7 +33,6 @@ def databases(monkeypatch, tmp_path):
     previous, settings._wrapped = settings._wrapped, empty
     settings.configure(DATABASES={"default": default, "other": other})
     monkeypatch.setattr(connections, "__dict__", vars(type(connections)()))
-    monkeypatch.setattr("redlatch._transactions._warned", {})
     yield
     connections.close_all()
     settings._wrapped = previous

@@ -259,7 +259,6 @@ def url(monkeypatch, tmp_path):
     monkeypatch.delenv("REDLATCH_URL")
     for variable in "HOME", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "TMPDIR":
         monkeypatch.setenv(variable, str(tmp_path))
-    monkeypatch.setattr("redlatch._agent._supervisor._warned_unconfigured", False)
     with redlatch.Client() as client, pytest.warns(redlatch.LocalStoreWarning):
         client.who("x")
     return "`REDLATCH_URL`, or else local files"
