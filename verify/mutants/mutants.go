@@ -1,6 +1,6 @@
 // Package mutants defines redlatch's mutation tests. Each mutant removes one protection and names
-// the tests that must then fail. They are applied as build overlays.
-// Production code contains only comments that mark the affected lines.
+// the tests that must then fail. They are applied as build overlays, or to a copy of the Python
+// package. Production code contains only comments that mark the affected lines.
 package mutants
 
 import (
@@ -21,13 +21,30 @@ type Mutant struct {
 	Mark     string // identifies the line that ends with the comment "mutant: MARK"
 	Old, New string // Old starts on the marked line and is matched with marks removed
 
-	Dir string // the package whose tests must fail
+	Dir string // the Go package whose tests must fail
 	Run string // pattern for go test -run
+
+	Pytest string // instead of Dir and Run, a test in python/tests, as MODULE.py::FUNCTION
+}
+
+// The directories of the Python package and of its tests, relative to the root.
+const (
+	pythonSourceDir = "python/src"
+	pythonTestDir   = "python/tests"
+)
+
+// IsPython reports whether a Python test must kill the mutant.
+func (m Mutant) IsPython() bool { return m.Pytest != "" }
+
+// PythonModule returns the path of the file that has the mutant's Python test, relative to the root.
+func (m Mutant) PythonModule() string {
+	module, _, _ := strings.Cut(m.Pytest, "::")
+	return pythonTestDir + "/" + module
 }
 
 // All returns every mutant.
 func All() []Mutant {
-	return slices.Concat(invariantMutants, hazardMutants, sqlMutants, burstMutants, queueMutants)
+	return slices.Concat(invariantMutants, hazardMutants, sqlMutants, burstMutants, queueMutants, pythonMutants)
 }
 
 // Tree is the source tree that contains the marks.
@@ -36,7 +53,10 @@ type Tree struct {
 	files map[string]string // file path by mark
 }
 
-var mark = regexp.MustCompile(`(?m)[ \t]*(?://|--) mutant: ([a-z0-9-]+)$`)
+// markPrefix matches the start of a mark in Go, in Lua and SQL, or in Python.
+const markPrefix = `(?://|--|#) mutant: `
+
+var mark = regexp.MustCompile(`(?m)[ \t]*` + markPrefix + `([a-z0-9-]+)$`)
 
 // Open finds the marks under root.
 func Open(root string) (*Tree, error) {
@@ -55,12 +75,7 @@ func Open(root string) (*Tree, error) {
 			}
 			return nil
 		}
-		switch filepath.Ext(path) {
-		case ".go", ".lua", ".sql":
-		default:
-			return nil
-		}
-		if strings.HasSuffix(path, "_test.go") {
+		if !t.isSource(path) {
 			return nil
 		}
 		text, err := os.ReadFile(path)
@@ -75,6 +90,25 @@ func Open(root string) (*Tree, error) {
 		}
 		return nil
 	})
+}
+
+// isSource reports whether a file can have marks.
+func (t *Tree) isSource(path string) bool {
+	switch filepath.Ext(path) {
+	case ".go":
+		return !strings.HasSuffix(path, "_test.go")
+	case ".lua", ".sql":
+		return true
+	case ".py": // builds leave copies of the package in other directories
+		return strings.HasPrefix(path, t.path(pythonSourceDir)+string(filepath.Separator))
+	default:
+		return false
+	}
+}
+
+// path returns the absolute form of a slash-separated path that is relative to the root.
+func (t *Tree) path(name string) string {
+	return filepath.Join(t.root, filepath.FromSlash(name))
 }
 
 // Marks returns the file that contains each mark, relative to the root.
@@ -108,7 +142,7 @@ func (m Mutant) change(text string) (string, error) {
 	if m.Old == m.New {
 		return "", errors.New("the mutant changes nothing")
 	}
-	marked := regexp.MustCompile(`(?m)(?://|--) mutant: ` + regexp.QuoteMeta(m.Mark) + `$`).FindStringIndex(text)
+	marked := regexp.MustCompile(`(?m)` + markPrefix + regexp.QuoteMeta(m.Mark) + `$`).FindStringIndex(text)
 	if marked == nil {
 		return "", fmt.Errorf("no line has the mark %q", m.Mark)
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 const root = "../.."
@@ -74,8 +75,11 @@ func TestAMutantFindsItsLine(t *testing.T) {
 	}
 }
 
-// hasTest returns an error if any alternative in m.Run matches no test in m.Dir.
+// hasTest returns an error if a test that m names does not exist.
 func hasTest(m Mutant) error {
+	if m.IsPython() {
+		return hasPythonTest(m)
+	}
 	tests, err := testsOf(m.Dir)
 	if err != nil {
 		return err
@@ -89,6 +93,18 @@ func hasTest(m Mutant) error {
 		if !slices.ContainsFunc(tests, pattern.MatchString) {
 			return fmt.Errorf("no test in %s matches %s", m.Dir, run)
 		}
+	}
+	return nil
+}
+
+func hasPythonTest(m Mutant) error {
+	text, err := os.ReadFile(filepath.Join(root, filepath.FromSlash(m.PythonModule())))
+	if err != nil {
+		return err
+	}
+	_, function, _ := strings.Cut(m.Pytest, "::")
+	if !strings.Contains(string(text), "\ndef "+function+"(") {
+		return fmt.Errorf("%s has no test %s", m.PythonModule(), function)
 	}
 	return nil
 }
@@ -130,6 +146,49 @@ func TestOnlyAFailedTestKillsAMutant(t *testing.T) {
 	} {
 		if detail, killed := verdict(Mutant{}, output, errors.New("exit status 1")); killed != want {
 			t.Errorf("output %q: killed = %t (%s), want %t", output, killed, detail, want)
+		}
+	}
+}
+
+func TestOnlyAFailedPythonTestKillsAMutant(t *testing.T) {
+	m := Mutant{Pytest: "test_a.py::test_b"}
+	for output, want := range map[string]bool{
+		"FAILED tests/test_a.py::test_b - assert 1 == 2\n":       true,
+		"FAILED tests/test_a.py::test_b[3] - Failed: Timeout\n":  true,
+		"FAILED tests/test_a.py::test_b - NameError: name 'x'\n": false,
+		"ERROR tests/test_a.py::test_b - OSError\n":              false,
+		"ERROR tests/test_a.py\n1 error in 0.1s\n":               false,
+		"ERROR: not found: tests/test_a.py::test_b\n":            false,
+		"SyntaxError: invalid syntax\n":                          false,
+		"":                                                       false,
+	} {
+		if detail, killed := pytestVerdict(m, output, errors.New("exit status 1")); killed != want {
+			t.Errorf("output %q: killed = %t (%s), want %t", output, killed, detail, want)
+		}
+	}
+}
+
+func TestPythonMutantChangesOnlyACopyOfThePackage(t *testing.T) {
+	const source = "if free:  # mutant: a\n    pass\n"
+	files := fstest.MapFS{
+		"python/src/redlatch/_lock.py":   {Data: []byte(source)},
+		"python/build/redlatch/_lock.py": {Data: []byte(source)}, // its mark is not a duplicate
+	}
+	original, changed := t.TempDir(), t.TempDir()
+	if err := os.CopyFS(original, files); err != nil {
+		t.Fatal(err)
+	}
+	tree, err := Open(original)
+	if err != nil {
+		t.Fatal(err)
+	}
+	module, err := tree.copyPythonPackage(Mutant{Mark: "a", Old: "free", New: "True"}, changed)
+	if err != nil || module != "redlatch._lock" {
+		t.Fatalf("changed the module %q, %v", module, err)
+	}
+	for dir, want := range map[string]string{changed: "if True:\n    pass\n", tree.path(pythonSourceDir): source} {
+		if got, err := os.ReadFile(filepath.Join(dir, "redlatch", "_lock.py")); err != nil || string(got) != want {
+			t.Errorf("%s has %q, %v; want %q", dir, got, err, want)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -38,11 +39,10 @@ func (t *Tree) Test(ctx context.Context, mutants []Mutant, workers int, limit ti
 		work.Go(func() {
 			for m := range todo {
 				began := time.Now()
-				output, err := t.goTest(ctx, m, limit)
+				detail, killed := t.testOne(ctx, m, limit)
 				if ctx.Err() != nil {
 					return
 				}
-				detail, killed := verdict(m, output, err)
 				mu.Lock()
 				report(Result{m, killed, detail, time.Since(began)})
 				mu.Unlock()
@@ -50,6 +50,16 @@ func (t *Tree) Test(ctx context.Context, mutants []Mutant, workers int, limit ti
 		})
 	}
 	work.Wait()
+}
+
+// testOne reports whether the tests of m fail with its change.
+func (t *Tree) testOne(ctx context.Context, m Mutant, limit time.Duration) (detail string, killed bool) {
+	if m.IsPython() {
+		output, err := t.pytest(ctx, m, limit)
+		return pytestVerdict(m, output, err)
+	}
+	output, err := t.goTest(ctx, m, limit)
+	return verdict(m, output, err)
 }
 
 // goTest runs the tests of m. An overlay replaces the marked file, so the source is not modified
@@ -71,7 +81,7 @@ func (t *Tree) goTest(ctx context.Context, m Mutant, limit time.Duration) (outpu
 	}
 	// Most of the time goes to compiling, so the tested package is not optimized.
 	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-gcflags=-N -l", "-tags=proof", "-count=1", "-failfast", "-timeout="+limit.String(), "-run="+m.Run, ".")
-	cmd.Dir = filepath.Join(t.root, filepath.FromSlash(m.Dir))
+	cmd.Dir = t.path(m.Dir)
 	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.CombinedOutput()
@@ -94,6 +104,76 @@ func verdict(m Mutant, output string, err error) (detail string, killed bool) {
 		}
 	}
 	return "not tested: " + err.Error() + " " + firstLine(output, ""), false
+}
+
+// pytest runs the Python test of m with a changed copy of the package.
+func (t *Tree) pytest(ctx context.Context, m Mutant, limit time.Duration) (output string, err error) {
+	dir, err := os.MkdirTemp("", "redlatch-mutant")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dir)
+	module, err := t.copyPythonPackage(m, dir)
+	if err != nil {
+		return "", err
+	}
+	// The package imports some modules only on use, where an invalid one would fail the test.
+	if output, err := t.python(ctx, dir, "-c", "import "+module); err != nil {
+		return output, fmt.Errorf("cannot import %s: %w", module, err)
+	}
+	timeout := fmt.Sprintf("--timeout=%g", limit.Seconds())
+	return t.python(ctx, dir, "-m", "pytest", "--quiet", "--exitfirst", "--tb=no", timeout, t.path(pythonTestDir+"/"+m.Pytest))
+}
+
+// copyPythonPackage copies the package to dir and applies m. It returns the changed module's name.
+func (t *Tree) copyPythonPackage(m Mutant, dir string) (module string, err error) {
+	changed, err := t.mutate(m)
+	if err != nil {
+		return "", err
+	}
+	source := t.path(pythonSourceDir)
+	file, err := filepath.Rel(source, t.files[m.Mark])
+	if err != nil {
+		return "", err
+	}
+	if err := os.CopyFS(dir, os.DirFS(source)); err != nil {
+		return "", err
+	}
+	if err := os.WriteFile(filepath.Join(dir, file), []byte(changed), 0o600); err != nil {
+		return "", err
+	}
+	return strings.ReplaceAll(strings.TrimSuffix(file, ".py"), string(filepath.Separator), "."), nil
+}
+
+// python runs the interpreter of the development environment with the package in dir.
+func (t *Tree) python(ctx context.Context, dir string, args ...string) (output string, err error) {
+	cmd := exec.CommandContext(ctx, t.path(".ci/python"), append([]string{"run"}, args...)...)
+	// pytest cuts the summary of a failure at the width of the terminal.
+	cmd.Env = append(os.Environ(), "PYTHONPATH="+dir, "PYTHONDONTWRITEBYTECODE=1", "COLUMNS=300")
+	cmd.WaitDelay = 10 * time.Second
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// pytestVerdict interprets the result of pytest. Only a test that ran and failed kills a mutant.
+// pytest reports a failure to collect a test or to prepare its fixtures as ERROR instead of FAILED.
+func pytestVerdict(m Mutant, output string, err error) (detail string, killed bool) {
+	failure := firstLine(output, "FAILED tests/"+m.Pytest)
+	switch {
+	case err == nil:
+		return m.Pytest + " passes", false
+	case failure == "":
+		return "not tested: " + err.Error() + " " + lastLine(output), false
+	case strings.Contains(failure, " - NameError"):
+		return "uses an undefined name: " + failure, false
+	default:
+		return failure, true
+	}
+}
+
+func lastLine(output string) string {
+	output = strings.TrimSpace(output)
+	return output[strings.LastIndex(output, "\n")+1:]
 }
 
 func firstLine(output, with string) string {

@@ -61,7 +61,7 @@ func TestEditRepeatsOnlyThePartsThatItCanAffect(t *testing.T) {
 		anyGoEdit     = anyEdit + `|ci/tidy`
 		versionChecks = anyFile + `|ci/(install|package)|platforms`
 		packaging     = `ci/package|platforms|windows|rehearsal|pytest/redis_py_install`
-		pythonUsers   = packaging + `|ci/released|(pytest|python|maintenance)/.*|newest/(redis|valkey)-server` +
+		pythonUsers   = packaging + `|mutants|ci/released|(pytest|python|maintenance)/.*|newest/(redis|valkey)-server` +
 			`|tests/(cmd/redlatch/e2e|verify/(bursts|maintenance|released|torture|wire))`
 		commandUsers = pythonUsers + `|ci/(install|cross)|tests/verify/profile`
 	)
@@ -92,12 +92,13 @@ func TestEditRepeatsOnlyThePartsThatItCanAffect(t *testing.T) {
 			repeats: anyEdit + `|pytest/workers|windows|tests/cmd/redlatch/e2e|newest/(redis|valkey)-server`,
 		},
 
-		{name: "a Python test", file: "python/tests/test_lock_all.py", repeats: anyEdit + `|windows|pytest/.*`},
+		{name: "a Python test", file: "python/tests/test_lock_all.py", repeats: anyEdit + `|windows|mutants|pytest/.*`},
 		{name: "a Python test for Unix", file: "python/tests/test_redis_py_expiry.py", repeats: anyEdit},
+		{name: "the test of a Python mutant", file: "python/tests/test_trust.py", repeats: anyEdit + `|mutants`},
 		{name: "a Python proof", file: "python/tests/test_orm_recipes.py", repeats: anyEdit + `|pytest/orm_recipes`},
 		{name: "its support file", file: "python/tests/orms/flask_shop.py", repeats: anyEdit + `|pytest/orm_recipes`},
 		{name: "a shared support file", file: "python/tests/topologies.py", repeats: anyEdit + `|pytest/(patterns|redis_py_faults)`},
-		{name: "the fixtures", file: "python/tests/conftest.py", repeats: anyEdit + `|windows|pytest/.*`},
+		{name: "the fixtures", file: "python/tests/conftest.py", repeats: anyEdit + `|windows|mutants|pytest/.*`},
 		{name: "the Python package", file: "python/src/redlatch/_client.py", repeats: anyEdit + "|" + pythonUsers},
 
 		{name: "a test of a store", file: "zkstore/sweep_test.go", repeats: anyGoEdit + `|race|tests/zkstore`},

@@ -11,9 +11,15 @@ import (
 
 func mutantProof() proof {
 	in := inputs{built: []string{"verify/mutants"}}
+	var pythonModules []string
 	for _, m := range mutants.All() {
-		in.tested = append(in.tested, m.Dir)
+		if m.IsPython() {
+			pythonModules = append(pythonModules, m.PythonModule())
+		} else {
+			in.tested = append(in.tested, m.Dir)
+		}
 	}
+	in = in.and(pythonTests(pythonModules...))
 	p := fixed("mutants", "Mutation tests, which remove one safeguard each", in, testMutants)
 	p.detects = "a surviving mutant"
 	return p
