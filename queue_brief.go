@@ -45,21 +45,46 @@ func (q *localQueue) pendingResponse() <-chan struct{} {
 	return q.updated
 }
 
-// poll makes the shared claims query the store before w gives up, unless the result is already
-// known. If others have just given up and more follow, it polls only for a queue that has stalled.
-func (w *waiter) poll() {
+// recheck makes the shared claims query the store before w gives up, unless the result is already
+// known. If others have just given up and more follow, it rechecks only a queue that has stalled.
+func (w *waiter) recheck() {
 	q := w.queue
 	q.queues.mu.Lock()
 	defer q.queues.mu.Unlock()
-	inCrowd := elapsed.Now().Sub(q.gaveUp) < crowdPollInterval && w.element != q.waiters.Back()
-	stalled := elapsed.Now().Sub(q.seenBusy) > crowdPollInterval
-	if q.heldLocally() || (inCrowd && !stalled) {
+	if q.heldLocally() {
+		return
+	}
+	now := elapsed.Now()
+	inCrowd := now.Sub(q.gaveUp) < crowdRecheckInterval && w.element != q.waiters.Back()
+	stalled := now.Sub(q.seenBusy) > crowdRecheckInterval
+	if inCrowd && !stalled {
 		return
 	}
 	for _, c := range q.claims {
-		if elapsed.Now().Sub(c.last.Asked) > minPollInterval {
-			c.polled = cmp.Or(c.polled, elapsed.Now())
-			c.attempt.pollNow()
+		if now.Sub(c.last.Asked) > minRecheckInterval {
+			c.recheckRequested = cmp.Or(c.recheckRequested, now)
+			c.attempt.requestRecheck()
 		}
 	}
+}
+
+// knownBusy reports whether a wait that began at start was spent behind other holders, as opposed
+// to waiting for an unresponsive store.
+func (q *localQueue) knownBusy(start lease.Instant) bool {
+	if q.heldLocally() {
+		return true
+	}
+	c := q.claims[0]
+	if hasResponse := c.last.State != lease.Gone; hasResponse && !c.recheckHangs(start) {
+		return true
+	}
+	// Each turn sends a new claim, so a wait on a healthy store can end while that claim is in flight.
+	seenDuringWait := q.seenBusy >= start
+	return seenDuringWait && elapsed.Now().Sub(q.seenBusy) < maxSilence
+}
+
+// recheckHangs reports whether an earlier waiter's recheck was overdue when a wait began at start. A
+// shared claim can outlive many waits, and its latest response is then outdated.
+func (c *sharedClaim) recheckHangs(start lease.Instant) bool {
+	return c.recheckRequested != 0 && start.Sub(c.recheckRequested) > maxRecheckTime // mutant: brief-silence
 }

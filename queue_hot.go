@@ -12,7 +12,7 @@ import (
 // have separate queues and share no turn. On a lock that changes hands too quickly for anyone to read
 // them, requests omit them and use one queue.
 type hotState struct {
-	shortHolds  int // consecutive holds shorter than turnTime, including those of children
+	shortHolds  int // consecutive holds shorter than maxHotHold, including those of children
 	lastRelease lease.Instant
 }
 
@@ -29,7 +29,7 @@ func (q *localQueue) recordRelease(h *hold, now lease.Instant) {
 	root.markContended()
 	root.lastRelease = now
 	root.shortHolds = min(root.shortHolds+1, hotHolds)
-	if canHandOff := h.l.features.FIFO; !canHandOff || now.Sub(h.lease().Start()) >= turnTime {
+	if canHandOff := h.l.features.FIFO; !canHandOff || now.Sub(h.lease().Start()) >= maxHotHold {
 		root.shortHolds = 0
 	}
 }
