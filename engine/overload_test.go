@@ -246,7 +246,7 @@ func TestLongHoldDoesNotSlowTheNextHandoffs(t *testing.T) {
 		leave(ahead[1:])
 		start := time.Now()
 		must(t, <-acquired)
-		if took := time.Since(start); took > 10*pollStep {
+		if took := time.Since(start); took > 20*time.Millisecond {
 			t.Errorf("the waiter noticed its grant after %v", took)
 		}
 	})
