@@ -93,6 +93,14 @@ var sqlMutants = []Mutant{
 		Dir: "pgstore", Run: "TestMembersRecoverFromALostResponse",
 	},
 
+	// Hazard: A notification is lost while the listener reconnects.
+	// Safeguard: Waiters poll whenever its status changes.
+	{
+		Name: "a PostgreSQL waiter sleeps through a reconnection",
+		Mark: "listen-wakes", Old: "WakeFirst(name)", New: "Wake(name)",
+		Dir: "pgstore", Run: "TestWaitersPollWhenListeningStopsOrResumes",
+	},
+
 	// Hazard: A grant is visible but not yet replicated.
 	// Safeguard: The waiter confirms it with its own commit.
 	{
