@@ -86,3 +86,19 @@ func TestWaiterThatJoinsAgainGivesUpOnTime(t *testing.T) {
 		}
 	})
 }
+
+// The command exits soon after its wait, and would leave a claim that is later granted.
+func TestWithdrawalDoesNotWaitForTheWaitersRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := hungRenewals{memstore.New(), make(chan struct{})}
+		mustLock(t, locker(t, store.Store, redlatch.Config{}), "x", redlatch.Options{})
+		ctx, cancel := context.WithCancel(t.Context())
+		waiter := startLock(ctx, locker(t, store, redlatch.Config{}), redlatch.Options{})
+		<-store.began
+		cancel()
+		mustBe(t, (<-waiter).err, context.Canceled)
+		if claims := must(store.Inspect(t.Context(), "x")).Claims; len(claims) != 1 {
+			t.Errorf("the lock has %d claims, want only its holder", len(claims))
+		}
+	})
+}

@@ -294,8 +294,8 @@ func (w *world) checkNothingRemains() {
 		}
 	}
 	for _, p := range w.processes {
-		if n := p.locks.LocalQueues(); n > 0 {
-			w.t.Errorf("%d local queues remain", n)
+		if n := p.locks.Entries(); n > 0 {
+			w.t.Errorf("%d local queues or other entries remain", n)
 		}
 		ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 		if err := p.locks.Shutdown(ctx); err != nil {
