@@ -9,6 +9,7 @@ import pytest
 
 import redlatch
 from redlatch._holds import _watch
+from redlatch._holds._state import Hold
 from redlatch._system import _platform
 from support import LONG, command, kill_agent, lose, until
 
@@ -102,6 +103,41 @@ def test_asyncio_block_does_not_start_after_a_loss_during_the_callback(monkeypat
     with client, pytest.raises(redlatch.LockLost):
         asyncio.run(enter())
     assert events == ["acquired", "lost"]
+
+
+def test_cancellation_during_the_check_after_the_callback_ends_the_hold(monkeypatch):
+    client, events = slow_callback_client(monkeypatch, loses_lock=False)
+    check = Hold.check
+
+    async def cancel_and_check(hold, transport):
+        asyncio.current_task().cancel()
+        await check(hold, transport)
+
+    async def enter():
+        async with client.lock("x"):
+            events.append("started")
+
+    monkeypatch.setattr(Hold, "check", cancel_and_check)
+    with client:
+        with pytest.raises(asyncio.CancelledError):
+            asyncio.run(enter())
+        assert events == ["acquired", "released"]
+        until(lambda: not client.who("x").holders)
+
+
+def test_interrupted_callback_ends_the_hold():
+    events = []
+
+    def on_event(event):
+        events.append(event.kind)
+        if event.kind == "acquired":
+            raise KeyboardInterrupt
+
+    with redlatch.Client(on_event=on_event) as client:
+        with pytest.raises(KeyboardInterrupt):
+            client.acquire("x")
+        assert events == ["acquired", "released"]
+        until(lambda: not client.who("x").holders)
 
 
 def test_slow_callback_keeps_a_renewed_lock(monkeypatch):
