@@ -132,6 +132,34 @@ def test_children_use_their_parents_stores(method, tmp_path, url):
     ]
 
 
+BILLIARD = """
+import sys
+import billiard, redlatch
+
+def child():
+    print(len(redlatch.who("x").holders), flush=True)
+
+if __name__ == "__main__":
+    context = billiard.get_context(sys.argv[1])
+    earlier = context.Process(target=child)
+    redlatch.configure(input(), namespace="shop")
+    later = context.Process(target=child)
+    for process in earlier, later:
+        process.start()
+        process.join()
+"""
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+def test_children_of_billiard_use_their_parents_store(method, tmp_path, url):
+    Path(tmp_path, "main.py").write_text(BILLIARD)
+    with redlatch.Client(url) as other, other.lock("shop/x"):
+        args = [sys.executable, "main.py", method]
+        output = subprocess.check_output(args, cwd=tmp_path, input=url, text=True)
+    assert output.splitlines() == ["1", "1"]
+
+
 def test_configure_warns_of_children_that_are_already_running(caplog, url):
     with multiprocessing.get_context("spawn").Pool(1):
         redlatch.configure(on_event=print)
