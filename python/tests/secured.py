@@ -5,6 +5,7 @@ import subprocess
 from urllib.parse import quote
 
 HOST = "127.0.0.1"
+NAME = "Localhost"  # a Cluster client replaces the name in lowercase with its IP address
 PASSWORD = "p@ss/w,rd$x%41"
 SENTINEL_PASSWORD = "p@ss for Sentinel"
 
@@ -20,11 +21,37 @@ def certificate(path, subject=f"IP:{HOST}"):
     return str(path)
 
 
+def _tls(pem):
+    files = "".join(f'tls-{kind}-file "{pem}"\n' for kind in ("cert", "key", "ca-cert"))
+    return f"port 0\ntls-port {{port}}\n{files}tls-replication yes\ntls-cluster yes\n"
+
+
+def open_server(pem):
+    """Return the configuration of a server that requires only TLS."""
+    return _tls(pem) + "tls-auth-clients no\n"
+
+
+def open_sentinel(pem, host, port):
+    """Return the configuration of such a Sentinel, which announces host for the service "main"."""
+    return open_server(pem) + (
+        "sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n"
+        f"sentinel monitor main {host} {port} 1\nsentinel down-after-milliseconds main 600000\n"
+    )
+
+
+def open_cluster_node(pem, host):
+    """Return the configuration of such a node of a Cluster, which announces host."""
+    configuration = open_server(pem) + _cluster()
+    if host == HOST:
+        return configuration
+    return configuration + (
+        f"cluster-announce-hostname {host}\ncluster-preferred-endpoint-type hostname\n"
+    )
+
+
 def server(pem, password=PASSWORD):
     """Return the configuration of a server that requires TLS, a certificate and a password."""
-    files = "".join(f'tls-{kind}-file "{pem}"\n' for kind in ("cert", "key", "ca-cert"))
-    return (
-        f"port 0\ntls-port {{port}}\n{files}tls-replication yes\ntls-cluster yes\n"
+    return _tls(pem) + (
         f'requirepass "{password}"\nmasterauth "{password}"\n'
         "dbfilename {port}.rdb\nrepl-diskless-sync-delay 0\n"
     )
@@ -40,9 +67,13 @@ def sentinel(pem, master, quorum=1, down_after_ms=600000):
 
 def cluster_node(pem):
     """Return the configuration of such a node of a Cluster."""
+    return server(pem) + _cluster()
+
+
+def _cluster():
     with socket.create_server((HOST, 0)) as probe:
         bus = probe.getsockname()[1]
-    return server(pem) + (
+    return (
         f"cluster-enabled yes\ncluster-port {bus}\ncluster-announce-ip {HOST}\n"
         "cluster-config-file {port}.nodes\n"
     )

@@ -2,6 +2,8 @@
 
 # ruff: noqa: F811
 
+import asyncio
+import json
 import os
 import socket
 import subprocess
@@ -19,13 +21,16 @@ from redis.retry import Retry
 
 import redlatch.testing
 import secured
+import tls_clients
 from adopted import serve  # noqa: F401
+from redlatch._agent import _address
 from redlatch.redis_py import Lock, adopt
-from secured import HOST, PASSWORD, SENTINEL_PASSWORD
+from secured import HOST, NAME, PASSWORD, SENTINEL_PASSWORD
 from support import LONG, command, until
 
 MODULES = redis, redis.asyncio, valkey, valkey.asyncio  # valkey-py also has redis-py's class names
 NO_RETRY = {"retry": Retry(NoBackoff(), 0)}
+OLDEST_REDIS_PY = "5.0.1"
 
 
 @pytest.fixture
@@ -192,6 +197,115 @@ def test_system_roots_alone_identify_no_server(serve, tmp_path, monkeypatch, mod
     inspect_through(create(HOST, ssl_ca_certs=public, ssl_check_hostname=False))
     inspect_through(create(HOST, ssl_check_hostname=False))
     inspect_through(module.Redis(host=HOST, port=port, ssl=True, ssl_check_hostname=False, **login))
+
+
+@pytest.fixture
+def public_pem(tmp_path, monkeypatch):
+    """A certificate that the system trusts, and that lists a name but no IP address."""
+    pem = secured.certificate(tmp_path / "public", "DNS:localhost")
+    monkeypatch.setenv("SSL_CERT_FILE", f"{pem}.crt")
+    return pem
+
+
+def serve_topology(serve, pem, topology, announced):
+    """Return the port of a Sentinel or of a Cluster, which announces the given host."""
+    if topology == "sentinel":
+        master = serve(secured.open_server(pem))
+        return serve(secured.open_sentinel(pem, announced, master), "--sentinel")
+    port = serve(secured.open_cluster_node(pem, announced))
+    with redis.Redis(NAME, port, ssl=True) as node:
+        node.execute_command("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        until(lambda: "cluster_state:ok" in str(node.execute_command("CLUSTER", "INFO")))
+    return port
+
+
+def serve_addresses(serve, pem, topology):
+    """Return hosts and ports, by what the client dials and what the servers announce."""
+    if topology == "host":
+        port = serve(secured.open_server(pem))
+        return {"names": (NAME, port), "IP addresses": (HOST, port)}
+    announces_name = serve_topology(serve, pem, topology, NAME)
+    announces_ip = serve_topology(serve, pem, topology, HOST)
+    return {
+        "names": (NAME, announces_name),
+        "a name that leads to an IP address": (NAME, announces_ip),
+        "an IP address that leads to a name": (HOST, announces_name),
+        "IP addresses": (HOST, announces_ip),
+    }
+
+
+def count_host_warnings(messages):
+    return sum("does not verify the host name" in message for message in messages)
+
+
+@pytest.mark.parametrize("topology", ["sentinel", "cluster"])
+def test_client_that_accepts_announced_ip_addresses_locks(serve, public_pem, topology):
+    port = serve_topology(serve, public_pem, topology, HOST)
+    build = tls_clients.BUILDERS[topology][0]
+    # The synchronous Cluster client of redis-py 5 discards this option.
+    for library, tls in (valkey, {}), (redis, {"ssl_check_hostname": False}):
+        outcomes = asyncio.run(tls_clients.observe(library, build, library, NAME, port, tls))
+        assert outcomes, "the client does not work by itself"
+        for outcome, messages in outcomes.values():
+            assert (outcome, count_host_warnings(messages)) == ("locks", 1)
+
+
+@pytest.mark.parametrize("library", [redis, redis.asyncio])
+@pytest.mark.parametrize("checks_by_default", [False, True])
+def test_converted_lock_checks_the_hostname_as_its_client_does(
+    library, checks_by_default, monkeypatch, caplog
+):
+    monkeypatch.setattr(_address, "_checks_hostname_by_default", lambda _: checks_by_default)
+    found = _address.address_of(library.from_url("rediss://redis.invalid"))
+    assert found.tls.skip_hostname != checks_by_default
+    assert count_host_warnings(caplog.messages) == (0 if checks_by_default else 1)
+
+
+def expected_outcome(row, topology, address, kind):
+    """Return the outcome of a lock through a working client, and the number of host warnings."""
+    client_checks = row["addresses"]["IP addresses"] is None
+    # A constructor stores its default, which then looks like an explicit setting.
+    is_unset = row["setting"] == "default" and row["builder"] != "constructor"
+    agent_adds_check = is_unset and topology == "host" and kind == "native"
+    if client_checks or agent_adds_check:
+        return "locks" if address == "names" else "rejects the certificate", 0
+    return "locks", 0 if row["setting"] == "authority" else 1
+
+
+@pytest.fixture(scope="module")
+def oldest_redis_py(tmp_path_factory):
+    """A directory for PYTHONPATH that has the oldest supported redis-py."""
+    directory = str(tmp_path_factory.mktemp("redis-py"))
+    install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps"]
+    subprocess.run([*install, "--target", directory, f"redis=={OLDEST_REDIS_PY}"], check=True)
+    return directory
+
+
+@pytest.mark.proof
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("topology", tls_clients.BUILDERS)
+@pytest.mark.parametrize(
+    ("package", "version"),
+    [("redis", OLDEST_REDIS_PY), ("redis", redis.__version__), ("valkey", valkey.__version__)],
+)
+def test_every_tls_client(serve, public_pem, monkeypatch, request, package, version, topology):
+    if version == OLDEST_REDIS_PY:
+        directory = request.getfixturevalue("oldest_redis_py")
+        monkeypatch.setenv("PYTHONPATH", directory, prepend=os.pathsep)
+    addresses = json.dumps(serve_addresses(serve, public_pem, topology))
+    args = [sys.executable, tls_clients.__file__, package, topology, addresses]
+    rows = [json.loads(line) for line in subprocess.check_output(args).splitlines()]
+    assert {row["version"] for row in rows} == {version}
+
+    actual, expected = {}, {}
+    for row in rows:
+        assert row["addresses"]["names"], f"the client does not work by itself: {row}"
+        for address, outcomes in row["addresses"].items():
+            for kind, (outcome, messages) in (outcomes or {}).items():
+                case = row["module"], row["builder"], row["setting"], address, kind
+                actual[case] = outcome, count_host_warnings(messages)
+                expected[case] = expected_outcome(row, topology, address, kind)
+    assert actual == expected
 
 
 def test_untidy_settings_that_redis_py_accepts(serve):

@@ -182,15 +182,40 @@ def test_hostname_is_checked_without_an_authority_unless_that_is_turned_off(modu
     assert address(client_with(module, "ssl_check_hostname", False)).tls.skip_hostname
 
 
+HOST_WARNING = "does not verify the host name"
+
+
 @pytest.mark.parametrize("tls", [{}, {"ssl_check_hostname": False}, {"ssl_check_hostname": True}])
-def test_constructor_that_may_skip_the_hostname_by_default_causes_a_warning(
-    module, tls, monkeypatch, caplog
-):
-    monkeypatch.setattr("redlatch._log._logged", {})
-    checks_by_default = module.SSLConnection().check_hostname
-    skips = not tls.get("ssl_check_hostname", checks_by_default)
-    assert address(module.Redis(ssl=True, **tls)).tls.skip_hostname == skips
-    assert ("ssl_check_hostname" in caplog.text) == (skips and not checks_by_default)
+def test_constructor_that_skips_the_hostname_causes_one_warning(module, tls, caplog):
+    skips = not tls.get("ssl_check_hostname", module.SSLConnection().check_hostname)
+    for port in 1, 2:
+        assert address(module.Redis(port=port, ssl=True, **tls)).tls.skip_hostname == skips
+    assert caplog.text.count(HOST_WARNING) == (1 if skips else 0)
+
+
+@pytest.mark.parametrize(
+    ("tls", "warns"),
+    [
+        ({}, True),
+        ({"ssl_ca_certs": "ca"}, False),
+        ({"ssl_ca_data": "ca"}, False),
+        ({"ssl_cert_reqs": "none"}, False),
+    ],
+)
+def test_skipped_hostname_causes_a_warning_only_with_the_system_roots(module, tls, warns, caplog):
+    address(module.from_url("rediss://redis.invalid", ssl_check_hostname=False, **tls))
+    assert (HOST_WARNING in caplog.text) == warns
+
+
+@pytest.mark.parametrize("sentinels_check", [False, True])
+@pytest.mark.parametrize("master_checks", [False, True])
+def test_sentinels_or_master_can_cause_the_warning(module, sentinels_check, master_checks, caplog):
+    tls = {"ssl": True, "ssl_check_hostname": sentinels_check}
+    manager = module.Sentinel([("redis.invalid", 1)], sentinel_kwargs=tls)
+    found = address(manager.master_for("main", ssl=True, ssl_check_hostname=master_checks))
+    assert found.sentinel_tls.skip_hostname != sentinels_check
+    assert found.tls.skip_hostname != master_checks
+    assert (HOST_WARNING not in caplog.text) == (sentinels_check and master_checks)
 
 
 def test_default_of_the_library_is_not_inspected_for_each_client(module, monkeypatch):
