@@ -154,7 +154,7 @@ def test_grant_after_a_stop_is_released_without_a_term(agent):
     assert agent.ops() == ["acquire", "release"]
 
 
-def test_close_during_the_delay_ends_the_campaign(agent):
+def test_close_during_the_delay_ends_the_campaign(agent, caplog):
     async def main():
         agent.reply("acquire", *[OUTAGE] * 100)
         campaign = asyncio.ensure_future(redlatch.elect_async("x", pytest.fail))
@@ -165,6 +165,50 @@ def test_close_during_the_delay_ends_the_campaign(agent):
 
     agent.run(main())
     assert len(agent.children) == 1
+    assert "has ended" not in caplog.text
+
+
+def test_error_of_an_asynchronous_leader_ends_the_campaign(agent):
+    async def lead(_):
+        raise ValueError
+
+    with pytest.raises(ValueError):
+        agent.run(redlatch.elect_async("x", lead))
+    assert agent.ops() == ["acquire", "release"]
+
+
+def test_canceled_campaign_logs_nothing(agent, caplog):
+    agent.reply("acquire", NEVER)
+    with pytest.raises(asyncio.TimeoutError):
+        agent.run(asyncio.wait_for(redlatch.elect_async("x", pytest.fail), 1))
+    assert not caplog.messages
+
+
+def test_only_what_the_agent_has_not_logged_is_logged(agent, caplog):
+    failures = [unavailable("x")]
+
+    def lead(_):
+        if failures:
+            raise failures.pop()
+
+    agent.reply("acquire", OUTAGE, *[error("lost")] * 3)
+    elect(lead)
+    assert [message.partition(" after ")[2] for message in caplog.messages] == [
+        "LockLost('lost')",
+        "Unavailable('outage')",
+    ]
+
+
+def test_leaders_callback_replaces_the_interrupt(agent):
+    losses = []
+
+    def lead(_):
+        if not losses:
+            agent.run_threads()
+
+    agent.reply("check", error("lost"))
+    redlatch.elect("x", lead, on_lost=losses.append)
+    assert len(losses) == 1
 
 
 def run_lost_block(agent, work):

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextvars
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 
 import pytest
 
@@ -364,3 +364,56 @@ def test_job_that_fails_with_the_result_of_another_job_warns(agent, caplog):
             pass
     [warning] = caplog.messages
     assert warning.startswith("job 'outer' failed with the AlreadyDone of job 'inner'")
+
+
+@pytest.mark.parametrize(
+    ("grant", "conflicts"), [({"shared": True}, True), ({"shared": True, "weight": 1}, False)]
+)
+def test_configured_read_lock_cannot_be_reentered_as_a_write_lock(agent, grant, conflicts):
+    agent.reply("acquire", ok(**grant))
+    redlatch.acquire("x")
+    redlatch.acquire("x", reentrant=True)
+    with pytest.raises(ValueError, match="shared") if conflicts else nullcontext():
+        redlatch.acquire("x", reentrant=True, shared=False)
+
+
+@pytest.mark.parametrize(("is_block", "deadlocks"), [(True, True), (False, False)])
+def test_event_loop_waits_only_for_an_explicit_hold_of_its_thread(agent, is_block, deadlocks):
+    with redlatch.lock("x") if is_block else nullcontext(redlatch.acquire("x")):
+        agent.run(redlatch.acquire_async("x"))
+        assert only_tried(agent) == deadlocks
+
+
+@pytest.mark.parametrize(("name", "deadlocks"), [("x", True), ("y", False)])
+def test_blocking_wait_behind_the_hold_of_another_task(agent, name, deadlocks):
+    async def main():
+        await asyncio.ensure_future(redlatch.acquire_async("x"))
+        await asyncio.ensure_future(redlatch.acquire_async("x"))
+        assert not only_tried(agent)
+        redlatch.acquire(name)
+
+    agent.run(main())
+    assert only_tried(agent) == deadlocks
+
+
+def test_awaited_task_may_wait_for_an_explicit_hold_of_its_starter(agent, caplog):
+    async def main():
+        await redlatch.acquire_async("x")
+        agent.reply("acquire", ok(after=30))
+        await asyncio.ensure_future(redlatch.acquire_async("x"))
+
+    agent.run(main())
+    assert not caplog.messages
+
+
+def test_waiting_tasks_share_an_inspection_of_their_starter(agent, monkeypatch):
+    async def main():
+        async with redlatch.lock("x"):
+            agent.reply("acquire", *[ok(after=3)] * 10)
+            waiters = [asyncio.ensure_future(redlatch.acquire_async("x")) for _ in range(10)]
+            await asyncio.wait(waiters)
+
+    times = []
+    monkeypatch.setattr(_nesting, "_record_awaited", lambda *_: times.append(agent.elapsed))
+    agent.run(main())
+    assert times == [0, PROBE_INTERVAL]

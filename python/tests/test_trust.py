@@ -423,3 +423,85 @@ def test_sequential_calls_use_one_connection(agent):
     redlatch.mark("x", slot="1")
     redlatch.acquire("x").release()
     assert len(agent.sockets) == 1
+
+
+def test_release_after_close_is_a_loss(agent, caplog):
+    held = redlatch.acquire("x")
+    redlatch.close()
+    with pytest.raises(redlatch.LockLost, match="closed"):
+        held.release()
+    assert not caplog.messages
+
+
+def test_close_stops_only_the_work_of_a_block(agent):
+    losses = []
+    redlatch.acquire("explicit", on_lost=losses.append)
+    with pytest.raises(redlatch.LockLost), redlatch.lock("block", on_lost=losses.append):
+        redlatch.close()
+        agent.run_threads()
+    assert [held.name for held in losses] == ["block"]
+
+
+def test_unconfirmed_release_is_a_loss_if_the_program_has_closed_the_connection(agent):
+    held = redlatch.acquire("x")
+    agent.sockets[0].taken = lambda: True
+    agent.exit()
+    with pytest.raises(redlatch.LockLost):
+        held.release()
+
+
+def test_unconfirmed_release_of_a_fill_does_not_mention_a_job(agent, caplog):
+    agent.reply("release", error("not_released"))
+    redlatch.fill("x", str, keep=60)
+    assert "unconfirmed" in caplog.text and "job" not in caplog.text
+
+
+def test_outage_during_a_guard_names_the_lock(agent):
+    held = redlatch.acquire("x")
+    agent.exit()
+    with pytest.raises(redlatch.Unavailable) as raised:
+        held.guard("")
+    assert raised.value.name == "x"
+
+
+def test_release_of_a_blocking_hold_does_not_block_an_event_loop(agent):
+    async def main():
+        release = asyncio.ensure_future(held.release_async())
+        await asyncio.sleep(1)
+        assert agent.elapsed == 1
+        await release
+
+    held = redlatch.acquire("x")
+    agent.reply("release", ok(after=5))
+    agent.run(main())
+
+
+def test_hold_of_a_closed_event_loop_can_be_released_or_aborted(agent):
+    released, aborted = (agent.run(redlatch.acquire_async(name)) for name in "ab")
+    released.release()
+    for _ in range(2):
+        aborted._abort()
+    assert agent.sent("release", "hold") == agent.sent("acquire", "id")
+    assert agent.sent("release", "failed") == [None, True]
+
+
+def test_abort_without_descriptors_uses_the_connection_of_the_event_loop(agent, monkeypatch):
+    async def main():
+        held = await redlatch.acquire_async("x")
+        without_descriptors(monkeypatch, held)
+        held._abort()
+        await asyncio.sleep(0.01)
+
+    agent.run(main())
+    assert agent.sent("release", "failed") == [True]
+
+
+def test_canceled_release_is_not_followed_by_a_failure(agent):
+    async def main():
+        held = await redlatch.acquire_async("x")
+        agent.reply("release", NEVER)
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(held.release_async(), 1)
+
+    agent.run(main())
+    assert agent.sent("release", "failed") == [None]
