@@ -13,6 +13,7 @@ import (
 	"github.com/redlatch/redlatch/engine"
 	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/servertimeout"
+	"github.com/redlatch/redlatch/internal/sqlpool"
 )
 
 // Options configures a Store. The zero value is the default.
@@ -46,6 +47,7 @@ var _ engine.Reserver = (*backend)(nil)
 // backend is the engine.Backend of a Store.
 type backend struct {
 	db           *sql.DB
+	pool         *sqlpool.Pool // lends the connections of db
 	o            Options
 	tasks        *batch.Tasks
 	groupLimits  batch.Limits
@@ -78,6 +80,7 @@ func open(db *sql.DB, o Options, groupLimits batch.Limits) (*Store, error) {
 		return nil, fmt.Errorf("mysqlstore: invalid table name %q: use up to %d ASCII letters, digits and underscores", o.Table, maxIdentifier)
 	}
 	b := &backend{db: db, o: o, tasks: batch.NewTasks(), groupLimits: groupLimits, sweepTimeout: sweepStepTimeout}
+	b.pool = sqlpool.New(db, b.tasks)
 	b.lookups = batch.NewCoalescer(b.tasks, batch.Options{Service: "MySQL", Stall: pingTimeout / 2}, b.lookUp)
 	s, err := engine.New(b, engine.Options{
 		Poll:     o.Poll,
@@ -92,10 +95,7 @@ func open(db *sql.DB, o Options, groupLimits batch.Limits) (*Store, error) {
 }
 
 // PoolUsage lets the engine name an exhausted pool in its errors.
-func (b *backend) PoolUsage() (used, limit int) {
-	stats := b.db.Stats()
-	return stats.InUse, stats.MaxOpenConnections
-}
+func (b *backend) PoolUsage() (used, limit int) { return b.pool.Usage() }
 
 // Close stops the Store's goroutines. If the Store has written rows since it last deleted expired
 // ones, it does that first. The DB stays open, and claims remain until they are released or expire.

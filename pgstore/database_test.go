@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -27,6 +28,52 @@ func (d otherDriver) Connect(ctx context.Context) (driver.Conn, error) {
 		return nil, err
 	}
 	return otherConn{c.(*stdlib.Conn)}, nil
+}
+
+// A gatedConnector blocks each login until the test lets it proceed.
+type gatedConnector struct {
+	driver.Connector
+
+	logins  chan context.Context // receives the context of each login
+	proceed chan struct{}
+}
+
+func (c gatedConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	c.logins <- ctx
+	<-c.proceed
+	return c.Connector.Connect(context.WithoutCancel(ctx)) // a slow machine must not fail the login
+}
+
+// pgxpool continues a login by itself, but database/sql does not.
+func TestLoginOfDatabaseSQLOutlastsItsCaller(t *testing.T) {
+	t.Parallel()
+	config, err := pgx.ParseConfig(postgres.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	connector := gatedConnector{Connector: stdlib.GetConnector(*config), logins: make(chan context.Context, 8), proceed: make(chan struct{})}
+	db := sql.OpenDB(connector)
+	defer db.Close()
+	s, err := NewSQL(db, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+
+	ctx, giveUp := context.WithCancel(withoutGrace(t.Context()))
+	queried := make(chan error)
+	go func() { queried <- s.db.query(ctx, func(scan) error { return nil }, "SELECT 1") }()
+	login := <-connector.logins
+	giveUp()
+	interrupted := login.Err() != nil
+	close(connector.proceed)
+	if err := <-queried; !errors.Is(err, context.Canceled) {
+		t.Errorf("the query returned %v, want the cancellation", err)
+	}
+	if interrupted {
+		t.Error("the end of the query interrupted its login")
+	}
+	join(t, s, t.Name(), claim(long), lease.Held)
 }
 
 // Clients of database/sql and pgx share their locks. With the pgx driver, renewals succeed while

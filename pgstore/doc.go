@@ -30,7 +30,8 @@
 // the Store uses one connection for everything.
 //
 // A call returns when its context ends, but its statement can run for up to a second in the
-// background. That keeps the connection open, and avoids a cancel request.
+// background. That keeps the connection open, and avoids a cancel request. A login also continues, so
+// that a later call finds a connection.
 //
 // If a pooler does not support prepared statements, the Store stops using them. The application must
 // disable them in its own driver if it uses [Guard], or a driver other than pgx.

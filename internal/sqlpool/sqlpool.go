@@ -1,0 +1,120 @@
+// Package sqlpool borrows connections from a [database/sql.DB] without interrupting slow logins.
+//
+// database/sql logs in with the context of the call that needs the connection. If a login takes
+// longer than the callers wait, each of them interrupts its own, and none ever gets a connection.
+// A [Pool] lets such a login finish, and leaves the connection for a later call. It starts no login
+// that a call has not asked for.
+package sqlpool
+
+import (
+	"context"
+	"database/sql"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/batch"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/precheck"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// A Pool lends the connections of a DB. At most one of its logins at a time can outlast its caller.
+type Pool struct {
+	db        *sql.DB
+	tasks     *batch.Tasks
+	loggingIn atomic.Bool // that login is in flight
+}
+
+// New returns a Pool for db. Canceling tasks interrupts its login.
+func New(db *sql.DB, tasks *batch.Tasks) *Pool { return &Pool{db: db, tasks: tasks} }
+
+// Conn is like [sql.DB.Conn]. It returns when ctx ends, even if its login continues.
+func (p *Pool) Conn(ctx context.Context) (*sql.Conn, error) {
+	stats := p.db.Stats()
+	if !needsLogin(stats) || precheck.Open(ctx, p.tasks.Context()) != nil {
+		return p.db.Conn(ctx)
+	}
+	if anotherIsInFlight := p.loggingIn.Swap(true); anotherIsInFlight {
+		return p.db.Conn(ctx) // the other login may hang, so this call does not wait for it
+	}
+	return p.logIn(ctx, loginTime(stats))
+}
+
+// Usage returns the number of connections in use, and their limit or 0. It omits the login that can
+// outlast its caller, so that a hung server is not mistaken for an exhausted pool.
+func (p *Pool) Usage() (used, limit int) {
+	stats := p.db.Stats()
+	used = stats.InUse
+	if p.loggingIn.Load() && used > 0 {
+		used--
+	}
+	return used, stats.MaxOpenConnections
+}
+
+// needsLogin reports whether the DB would open a connection for the next call.
+func needsLogin(stats sql.DBStats) bool {
+	hasRoom := stats.MaxOpenConnections == 0 || stats.OpenConnections < stats.MaxOpenConnections
+	return stats.Idle == 0 && hasRoom
+}
+
+// loginTime returns how long a login may take if its caller gives up sooner. One that fills the pool
+// gets less time, because renewals and releases may have to wait for it.
+func loginTime(stats sql.DBStats) time.Duration {
+	if fillsPool := stats.OpenConnections+1 == stats.MaxOpenConnections; fillsPool {
+		return lease.SwitchTimeout
+	}
+	return lease.CallTimeout
+}
+
+type result struct {
+	conn *sql.Conn
+	err  error
+}
+
+// logIn opens a connection in the background. If ctx ends first, the connection stays in the DB.
+func (p *Pool) logIn(ctx context.Context, minTime time.Duration) (*sql.Conn, error) {
+	store := p.tasks.Context()
+	results := make(chan result)
+	p.tasks.Go(func() {
+		conn, err := p.open(ctx, minTime)
+		p.loggingIn.Store(false)
+		select {
+		case results <- result{conn: conn, err: err}:
+			return
+		case <-ctx.Done():
+		case <-store.Done():
+		}
+		if err == nil {
+			_ = conn.Close() // returns it to the DB
+		}
+	})
+	select {
+	case r := <-results:
+		return r.conn, r.err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-store.Done():
+		return nil, precheck.ErrClosed
+	}
+}
+
+// open returns a connection. It gives up when ctx has ended and minTime has passed, or when the store
+// is closed.
+func (p *Pool) open(ctx context.Context, minTime time.Duration) (*sql.Conn, error) {
+	store := p.tasks.Context()
+	login, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(store, cancel)()
+
+	earliestEnd := time.Now().Add(minTime)
+	defer context.AfterFunc(ctx, func() {
+		elapsed.Pause(login, time.Until(earliestEnd))
+		cancel()
+	})()
+
+	conn, err := p.db.Conn(login)
+	if err != nil && store.Err() != nil {
+		return nil, precheck.ErrClosed // the cancellation would look like an outage
+	}
+	return conn, err
+}
