@@ -230,6 +230,29 @@ func TestReleaseHasEachPartOnce(t *testing.T) {
 	}
 }
 
+func TestReleaseRunsFaultsFirstAndItsLongestBuildsLast(t *testing.T) {
+	t.Chdir("../../..")
+	release, err := releaseProofs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := names(release)
+	wantFirst := []string{"tests/verify/bursts", "tests/verify/maintenance", "tests/verify/torture"}
+	for _, name := range names(slices.Concat(tortureProofs(), mixedProofs(), pythonProofs(), maintenanceProofs())) {
+		if slices.Contains(all, name) { // a mixed run replaces the plain run of its topology
+			wantFirst = append(wantFirst, name)
+		}
+	}
+	slices.Sort(wantFirst)
+	if first := names(release[:len(wantFirst)]); !slices.Equal(first, wantFirst) {
+		t.Errorf("the check begins with %q, want %q in any order", first, wantFirst)
+	}
+	wantLast := []string{"mutants", "platforms", "rehearsal", "tests/verify/released", "windows"}
+	if last := names(release[len(release)-len(wantLast):]); !slices.Equal(last, wantLast) {
+		t.Errorf("the check ends with %q, want %q in any order", last, wantLast)
+	}
+}
+
 func TestProofFileSelectsTheTestsThatItExtends(t *testing.T) {
 	t.Chdir(t.TempDir())
 	write(t, "a_test.go", `package a
