@@ -67,7 +67,7 @@ func (s *monitor) record(err error) {
 	}
 	s.mu.Lock()
 	s.err = nil
-	if isOutage(err) {
+	if isUnavailable(err) {
 		s.err = err
 	} else {
 		s.renewErr = nil // any earlier error belonged to a previous claim
@@ -103,15 +103,19 @@ func (s *monitor) outage() error {
 	return s.err
 }
 
-// isOutage reports whether err means that the store is temporarily unavailable. Other errors are
-// not worth retrying.
-func isOutage(err error) bool {
-	var fault *driver.Fault
-	var mode *lease.ModeError
-	switch {
-	case err == nil, errors.Is(err, lease.ErrQueueFull), errors.As(err, &mode):
+// isUnavailable reports whether err means that the store cannot serve a call for now. Other errors
+// are not worth retrying.
+//
+// It accepts more errors than [driver.Outage], which decides whether a fallback is safe. A waiter
+// also retries a store that is busy or whose error is not recognized, so it must report those too.
+func isUnavailable(err error) bool {
+	if err == nil || errors.Is(err, lease.ErrQueueFull) {
 		return false
-	case errors.As(err, &fault):
+	}
+	if _, ok := errors.AsType[*lease.ModeError](err); ok {
+		return false
+	}
+	if fault, ok := errors.AsType[*driver.Fault](err); ok {
 		return fault.Kind == driver.Unavailable
 	}
 	return true
