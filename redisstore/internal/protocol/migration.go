@@ -3,6 +3,7 @@ package protocol
 import (
 	"context"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -15,24 +16,41 @@ func isMigrating(client Conn, err error) bool {
 }
 
 // renewMigrating renews a lock in a migrating slot; see scripts/alone.lua.
-func (s Scripts) renewMigrating(ctx context.Context, r Renewal) (got Result) {
+func (s Scripts) renewMigrating(ctx context.Context, r Renewal) Result {
 	args := []any{r.Token.String(), strconv.FormatUint(r.Token.Ticket, 10), r.TTL.Milliseconds(), r.Token.ID}
-	for _, keys := range [][]string{{r.Keys[LockKey]}, {r.Keys[LockKey], r.Keys[SharesKey]}} {
-		got = s.RunAll(ctx, AloneScript, false, []Call{{keys, args}})[0]
-		if addr, ok := redis.IsAskError(got.Err); ok && s.Replicas != nil {
-			// WAIT needs the script's connection, so go-redis cannot follow the redirect for us.
-			_ = ClusterOf(s.Client).ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
-				if master.Options().Addr == addr {
-					got = s.renewImporting(ctx, master, keys, args)
-				}
-				return nil
-			})
-		}
-		if got.Err != nil || len(got.Fields) == 0 || got.Fields[0] != "shares" {
-			break
-		}
+	result := s.renewKeys(ctx, []string{r.Keys[LockKey]}, args)
+	needsShares := result.Err == nil && len(result.Fields) > 0 && result.Fields[0] == "shares"
+	if !needsShares {
+		return result
 	}
-	return got
+	return s.renewKeys(ctx, []string{r.Keys[LockKey], r.Keys[SharesKey]}, args)
+}
+
+// renewKeys runs the script of renewMigrating on the node that has the keys.
+func (s Scripts) renewKeys(ctx context.Context, keys []string, args []any) Result {
+	result := s.RunAll(ctx, AloneScript, false, []Call{{keys, args}})[0]
+	addr, redirected := redis.IsAskError(result.Err)
+	if !redirected || s.Replicas == nil {
+		return result
+	}
+	// WAIT needs the script's connection, so go-redis cannot follow the redirect for us.
+	importer := masterAt(ctx, ClusterOf(s.Client), addr)
+	if importer == nil {
+		return result
+	}
+	return s.renewImporting(ctx, importer, keys, args)
+}
+
+// masterAt returns the client of the master with the given address, or nil if it finds none.
+func masterAt(ctx context.Context, cluster *redis.ClusterClient, addr string) *redis.Client {
+	var found atomic.Pointer[redis.Client]
+	_ = cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error { // an error leaves found nil
+		if master.Options().Addr == addr {
+			found.Store(master)
+		}
+		return nil
+	})
+	return found.Load()
 }
 
 // renewImporting renews a lock on the node that imports its slot, and waits for that node's replicas.
