@@ -16,40 +16,43 @@ import (
 type gatedConnector struct {
 	sqldriver.Connector
 
-	logins  chan context.Context // receives the context of each login
+	logins  chan context.Context // receives the context of each login, and has room for all
 	proceed chan struct{}
 }
 
 func (c gatedConnector) Connect(ctx context.Context) (sqldriver.Conn, error) {
 	c.logins <- ctx
-	<-c.proceed
-	return c.Connector.Connect(context.WithoutCancel(ctx)) // a slow machine must not fail the login
+	select {
+	case <-c.proceed:
+		return c.Connector.Connect(ctx)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 func TestLoginOutlastsAJoinThatGivesUp(t *testing.T) {
 	t.Parallel()
 	inner, err := mysql.MySQLDriver{}.OpenConnector(server.DSN(server.NewDatabase()))
 	must(t, err)
-	connector := gatedConnector{Connector: inner, logins: make(chan context.Context, 8), proceed: make(chan struct{})}
+	connector := gatedConnector{Connector: inner, logins: make(chan context.Context, 64), proceed: make(chan struct{})}
 	db := sql.OpenDB(connector)
 	t.Cleanup(func() { db.Close() })
 	s := storeOn(t, db, Options{})
 
 	ctx, giveUp := context.WithCancel(t.Context())
-	joined := make(chan error)
+	joined := make(chan error, 1)
 	go func() {
 		_, err := s.Join(ctx, "report", claim())
 		joined <- err
 	}()
 	login := <-connector.logins
 	giveUp()
-	interrupted := login.Err() != nil
-	close(connector.proceed)
+	if login.Err() != nil {
+		t.Fatal("the end of the join interrupted its login")
+	}
 	if err := <-joined; !errors.Is(err, context.Canceled) {
 		t.Errorf("Join = %v, want the cancellation", err)
 	}
-	if interrupted {
-		t.Error("the end of the join interrupted its login")
-	}
+	close(connector.proceed)
 	join(t, s, "report", claim(), lease.Held)
 }

@@ -34,24 +34,28 @@ func (d otherDriver) Connect(ctx context.Context) (driver.Conn, error) {
 type gatedConnector struct {
 	driver.Connector
 
-	logins  chan context.Context // receives the context of each login
+	logins  chan context.Context // receives the context of each login, and has room for all
 	proceed chan struct{}
 }
 
 func (c gatedConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	c.logins <- ctx
-	<-c.proceed
-	return c.Connector.Connect(context.WithoutCancel(ctx)) // a slow machine must not fail the login
+	select {
+	case <-c.proceed:
+		return c.Connector.Connect(ctx)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // pgxpool continues a login by itself, but database/sql does not.
 func TestLoginOfDatabaseSQLOutlastsItsCaller(t *testing.T) {
 	t.Parallel()
-	config, err := pgx.ParseConfig(postgres.URL())
+	config, err := pgx.ParseConfig(newSchema(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	connector := gatedConnector{Connector: stdlib.GetConnector(*config), logins: make(chan context.Context, 8), proceed: make(chan struct{})}
+	connector := gatedConnector{Connector: stdlib.GetConnector(*config), logins: make(chan context.Context, 64), proceed: make(chan struct{})}
 	db := sql.OpenDB(connector)
 	defer db.Close()
 	s, err := NewSQL(db, Options{})
@@ -61,18 +65,17 @@ func TestLoginOfDatabaseSQLOutlastsItsCaller(t *testing.T) {
 	defer s.Close()
 
 	ctx, giveUp := context.WithCancel(withoutGrace(t.Context()))
-	queried := make(chan error)
+	queried := make(chan error, 1)
 	go func() { queried <- s.db.query(ctx, func(scan) error { return nil }, "SELECT 1") }()
 	login := <-connector.logins
 	giveUp()
-	interrupted := login.Err() != nil
-	close(connector.proceed)
+	if login.Err() != nil {
+		t.Fatal("the end of the query interrupted its login")
+	}
 	if err := <-queried; !errors.Is(err, context.Canceled) {
 		t.Errorf("the query returned %v, want the cancellation", err)
 	}
-	if interrupted {
-		t.Error("the end of the query interrupted its login")
-	}
+	close(connector.proceed)
 	join(t, s, t.Name(), claim(long), lease.Held)
 }
 
