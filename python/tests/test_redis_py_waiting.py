@@ -316,3 +316,77 @@ def test_ttl_caps_only_a_longer_renewed_lease(agent, timeout, renewed, ttl_ms, f
 def test_timeout_outside_the_limits_is_left_to_redis_py(timeout):
     with pytest.raises(Unsupported):
         Lease(timeout, renewed=False, cap_ms=None)
+
+
+def test_wait_does_not_abandon_a_hold_that_another_thread_can_release(agent, new_lock):
+    first, second = new_lock(thread_local=False), new_lock()
+    first.acquire()
+    agent.reply("acquire_token", HELD)
+    second.acquire()
+    assert "release" not in agent.ops()
+
+
+@pytest.mark.parametrize(
+    ("options", "in_block", "no_renew", "outlive"),
+    [
+        ({"renew": True}, False, None, None),
+        ({"renew": True, "timeout": None}, False, True, False),
+        ({"renew": False}, False, True, True),
+        ({"renew": False}, True, True, False),
+        ({"renew": "with"}, False, True, True),
+        ({"renew": "with"}, True, None, None),
+    ],
+)
+def test_only_an_unrenewed_lock_outside_a_block_outlives_its_process(
+    agent, new_lock, options, in_block, no_renew, outlive
+):
+    lock = new_lock(**options)
+    if in_block:
+        with lock:
+            pass
+    else:
+        lock.acquire()
+    assert agent.sent("acquire_token", "no_renew") == [no_renew]
+    assert agent.sent("acquire_token", "outlive") == [outlive]
+
+
+def test_grant_that_the_client_cannot_verify_is_canceled(agent, new_lock, monkeypatch):
+    def fail_after_the_grant(digest, count, key, *args):
+        if agent.requests:
+            raise redis.TimeoutError
+        return key
+
+    lock = new_lock()
+    monkeypatch.setattr(lock.redis, "evalsha", fail_after_the_grant)
+    with pytest.raises(redis.TimeoutError):
+        lock.acquire()
+    assert agent.sent("cancel", "hold") == agent.sent("acquire_token", "id")
+
+
+def test_client_that_does_not_find_its_lock_releases_it_and_is_suspended(
+    agent, new_lock, fallbacks, monkeypatch
+):
+    lock = new_lock()
+    monkeypatch.setattr(lock.redis, "evalsha", lambda _, count, key, *token: not token and key)
+    lock.acquire()
+    lock.acquire()
+    assert len(fallbacks) == 2
+    assert len(waits(agent)) == agent.ops().count("release") == 2
+    assert new_lock().acquire() and len(fallbacks) == 2
+
+
+def test_lease_of_an_unrenewed_lock_begins_at_its_request(agent, new_lock):
+    lock = new_lock(renew=False)
+    agent.reply("acquire_token", ok(after=3))
+    lock.acquire()
+    assert not lock.local.hold.lease.is_overdue()
+    agent.advance(7)
+    assert lock.local.hold.lease.is_overdue()
+
+
+def test_fence_belongs_to_the_current_token(agent, new_lock):
+    lock = new_lock()
+    lock.acquire()
+    assert lock.fence == 7
+    lock.local.token = b"other"
+    assert lock.fence is None
