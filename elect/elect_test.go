@@ -529,3 +529,31 @@ func campaignWithLossDuring(t *testing.T, slowCallback string) []string {
 	}
 	return log.snapshot()
 }
+
+func TestLongTermResetsTheBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const shortTerms = 10 // enough to reach the longest backoff
+		var store memstore.Store
+		locks, ops := newLocker(t, &store, "a"), newLocker(t, &store, "ops")
+		terms := 0
+		var lastEnded time.Time
+		err := elect.Run(t.Context(), locks, "leader", elect.Options{Lock: redlatch.Options{TTL: ttl}}, func(ctx context.Context, _ *redlatch.Held) error {
+			terms++
+			if terms > shortTerms+1 {
+				return nil // resigns
+			}
+			if terms > shortTerms {
+				time.Sleep(2 * redlatch.DefaultTTL)
+			}
+			if _, err := ops.Break(ctx, "leader", redlatch.BreakOptions{By: "ops", Reason: "test"}); err != nil {
+				return err
+			}
+			<-ctx.Done()
+			lastEnded = time.Now()
+			return nil
+		})
+		if pause := time.Since(lastEnded); err != nil || pause > time.Second {
+			t.Errorf("Run returned %v; the pause after a long term was %v, want at most 1s", err, pause)
+		}
+	})
+}

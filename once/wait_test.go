@@ -9,6 +9,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/hookstore"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/once"
 )
@@ -49,6 +50,28 @@ func TestWaitOutlastsACrowdedStore(t *testing.T) {
 				}
 				_, err := run.Take(t.Context())
 				must(t, err, c.want)
+			})
+		})
+	}
+}
+
+func TestFirstAttemptCountsAgainstMaxWait(t *testing.T) {
+	for name, maxWait := range map[string]time.Duration{
+		"time is used up": time.Second,
+		"time is left":    2 * lease.BusyTimeout,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				run := once.Run{
+					Locker: crowdedFor(t, 4*lease.BusyTimeout), Key: "report", Window: once.Every(time.Hour), Asked: began,
+					Options: once.Options{Wait: true}, MaxWait: maxWait,
+				}
+				_, err := run.Take(t.Context())
+				must(t, err, redlatch.ErrUnavailable)
+				if took := time.Since(began).Round(time.Second); took != maxWait {
+					t.Errorf("Take took %v, want %v", took, maxWait)
+				}
 			})
 		})
 	}
