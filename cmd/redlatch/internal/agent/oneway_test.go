@@ -54,3 +54,13 @@ func TestOpenOneWayConnectionOnlyDelaysTheReleaseAtExit(t *testing.T) {
 		f.wantClaims("x", 0)
 	})
 }
+
+func TestClosedOneWayConnectionIsForgotten(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		f.openOneWay().Close()
+		synctest.Wait()
+		for range f.agent.oneWay.Range {
+			t.Error("the agent retains the closed connection")
+		}
+	})
+}

@@ -22,3 +22,19 @@ func TestLockWaitsOnlyForShortRecords(t *testing.T) {
 		f.call("acquire", `"name":"z","wait_ms":180000`).ok()
 	})
 }
+
+// The record is shorter than the whole wait, but longer than the rest of it.
+func TestRecordThatOutlastsTheRestOfAWaitEndsIt(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		const wait = time.Minute
+		load := f.call("once", `"name":"x","after_ms":55000,"cache":true`).ok().id
+		began := time.Now()
+		lock := f.send("acquire", `"name":"x","wait_ms":%d`, wait.Milliseconds())
+		time.Sleep(20 * time.Second)
+		f.call("release", `"hold":%d`, load).ok()
+		f.receive(lock).fails("held").mentions("error.message", "a cache entry")
+		if took := time.Since(began); took >= wait {
+			t.Errorf("the request took %v, want less than %v", took, wait)
+		}
+	})
+}

@@ -144,3 +144,21 @@ func TestCacheDoesNotWaitForAKnownLoaderInAnOutage(t *testing.T) {
 		f.receive(waiter).fails("unavailable")
 	})
 }
+
+func TestStopOfTheClientDoesNotRestartItsWait(t *testing.T) {
+	const wait = 20 * time.Second
+	for _, stoppedFor := range []time.Duration{wait / 2, 2 * wait} {
+		withAgent(t, func(t *testing.T, f *fixture) {
+			defer f.unlock(f.rivalLock("x"))
+			began := time.Now()
+			request := f.send("acquire", `"name":"x","wait_ms":%d`, wait.Milliseconds())
+			f.process.stopped.Store(true)
+			time.Sleep(stoppedFor)
+			f.process.stopped.Store(false)
+			f.receive(request).fails("held")
+			if took, want := time.Since(began), max(wait, stoppedFor); took < want || took > want+time.Second {
+				t.Errorf("with a stop of %v, the request took %v, want %v", stoppedFor, took, want)
+			}
+		})
+	}
+}
