@@ -191,3 +191,57 @@ func TestClaimWithLowestTicketPolls(t *testing.T) {
 		t.Errorf("the second claim in the queue also polls, at %v", at)
 	}
 }
+
+func TestChangesWakeTheClaimsThatMustAct(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(b *lines.Book)
+		want   []string
+	}{
+		"ambiguous grant":  {func(b *lines.Book) { b.Given("n", "b", 2, lines.Grant, 2*second) }, []string{"b"}},
+		"local release":    {func(b *lines.Book) { b.Released("n", 2*second) }, []string{"a"}},
+		"poller leaves":    {func(b *lines.Book) { b.Forget("n", "a", 0, false) }, []string{"a", "b"}},
+		"new subscription": {func(b *lines.Book) { b.Subscribed(func(string) bool { return true }, 2*second) }, []string{"a", "b"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBook()
+			for i, id := range []string{"a", "b"} {
+				answer := waiting(uint64(i+1), second)
+				answer.Told = false
+				b.Learn(b.Enroll("n", id), claim(id), answer, second)
+			}
+			woken := make(map[string]bool)
+			b.Wake = func(k *lines.Claim) { woken[k.ID] = true }
+			c.change(b)
+			for _, id := range c.want {
+				if !woken[id] {
+					t.Errorf("claim %s was not woken", id)
+				}
+			}
+		})
+	}
+}
+
+func TestGrantWakesItsClaim(t *testing.T) {
+	b := newBook()
+	k := queued(b, "a", 1, second)
+	woken := false
+	b.Wake = func(other *lines.Claim) { woken = woken || other == k }
+	b.Given("n", "a", 1, lines.Grant, 2*second)
+	if !woken {
+		t.Error("the granted claim was not woken")
+	}
+}
+
+func TestNameIsDeletedWithItsLastClaim(t *testing.T) {
+	b := newBook()
+	queued(b, "a", 1, second)
+	queued(b, "b", 2, second)
+	b.Forget("n", "a", 0, false)
+	if b.Empty() {
+		t.Error("the Book is empty while a claim waits")
+	}
+	b.Forget("n", "b", 0, false)
+	if !b.Empty() {
+		t.Error("the Book is not empty after its last claim has left")
+	}
+}

@@ -202,3 +202,34 @@ func TestSocketTimeoutAtTheDeadlineEndsTheWait(t *testing.T) {
 		}
 	})
 }
+
+func TestFinishedWaitLeavesNoEntries(t *testing.T) {
+	var list waitlist.List
+	_, err := list.Wait(t.Context(), "n", "a", 1, func(context.Context) (lease.Standing, time.Duration, error) {
+		return lease.Standing{Rev: 2}, 0, nil
+	})
+	if n := list.Entries(); err != nil || n != 0 {
+		t.Errorf("%d entries remain, error %v; want none", n, err)
+	}
+}
+
+func TestWakeFirstWakesOnlyTheOldestWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		list := waitlist.List{OneLooks: true}
+		var polls [2]int
+		for i, id := range []string{"a", "b"} {
+			go func() {
+				_, _ = list.Wait(t.Context(), "n", id, 1, func(context.Context) (lease.Standing, time.Duration, error) {
+					polls[i]++
+					return lease.Standing{Rev: 1}, time.Hour, nil
+				})
+			}()
+			synctest.Wait()
+		}
+		list.WakeFirst("n")
+		synctest.Wait()
+		if want := [2]int{2, 1}; polls != want {
+			t.Errorf("the waiters polled %v times, want %v", polls, want)
+		}
+	})
+}
