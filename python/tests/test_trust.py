@@ -205,6 +205,17 @@ def test_thread_that_cannot_start_does_not_delay_the_next_watcher(agent, monkeyp
     assert len(first) == len(second) == 1
 
 
+def test_forked_child_does_not_rely_on_the_delayed_start_of_its_parent(agent):
+    _, inherited = acquire_with_losses(agent, "a")
+    agent.threads.clear()  # a fork copies no other thread
+    _watch._after_fork()
+    _, own = acquire_with_losses(agent, "b")
+    agent.reply("check", error("lost"), error("lost"))
+    agent.run_threads()
+    assert own == [near(_watch.DELAY)]
+    assert not inherited
+
+
 def test_release_before_the_watcher_runs_is_not_a_loss(agent):
     held, losses = acquire_with_losses(agent)
     agent.threads.popleft()()  # starts the watcher's thread
