@@ -324,3 +324,19 @@ func keepAndCheck(t *testing.T, seed uint64) {
 		lost = o.Lost
 	}
 }
+
+func TestLeaseIsNotHandedOffWhileItsRenewalIsFailing(t *testing.T) {
+	terms := Terms{TTL: tenSeconds}
+	k := Keep(terms, at(0), tenSeconds)
+	failed := at(4 * time.Second)
+	k.Sent(failed)
+	retry := k.Failed(failed, failed, errors.New("connection refused")).Renew
+	if k.Next(terms, failed) != nil {
+		t.Error("the lease was handed off before the retry of its renewal")
+	}
+	k.Sent(retry)
+	k.Renewed(retry, retry, tenSeconds)
+	if k.Next(terms, retry) == nil {
+		t.Error("the lease was not handed off after the retry had succeeded")
+	}
+}
