@@ -359,3 +359,41 @@ func TestCacheDoesNotReturnAnotherCallsResult(t *testing.T) {
 		t.Errorf("got %v, want an error that matches only context.Canceled", err)
 	}
 }
+
+// The loads fail, so the store has no result that the last caller could receive instead.
+//
+//	0s  the first load begins, and Forget stops sharing it
+//	1s  the second caller waits for the lock
+//	2s  the first load ends, and the second load begins
+//	3s  the last caller joins the second load
+func TestEndOfAForgottenLoadDoesNotStopSharingTheNextLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := group(t, memstore.New(), "host", flight.Options{})
+		errLoad := errors.New("the database is down")
+		var loads atomic.Int32
+		call := func() {
+			_, err := g.Do(t.Context(), "key", time.Minute, func(context.Context) (string, error) {
+				loads.Add(1)
+				time.Sleep(2 * time.Second)
+				return "", errLoad
+			})
+			if !errors.Is(err, errLoad) {
+				t.Errorf("Do failed with %v, want the error of the load", err)
+			}
+		}
+		var work sync.WaitGroup
+		work.Go(call)
+		synctest.Wait()
+		if err := g.Forget(t.Context(), "key", time.Minute); err != nil {
+			t.Error(err)
+		}
+		time.Sleep(time.Second)
+		work.Go(call)
+		time.Sleep(2 * time.Second)
+		work.Go(call)
+		work.Wait()
+		if n := loads.Load(); n != 2 {
+			t.Errorf("%d loads, want 2", n)
+		}
+	})
+}

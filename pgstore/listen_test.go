@@ -2,9 +2,14 @@ package pgstore
 
 import (
 	"context"
+	"errors"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/redlatch/redlatch/lease"
 )
@@ -34,6 +39,55 @@ func TestWaitersPollWhenListeningStopsOrResumes(t *testing.T) {
 			for range names {
 				<-polls
 			}
+		}
+	})
+}
+
+// The server is real, but the clock is virtual. It stands still while a socket is being read.
+func TestListeningResetsTheBackoff(t *testing.T) {
+	t.Parallel()
+	config, err := pgxpool.ParseConfig(postgres.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		outageEnd := time.Now().Add(10 * pingInterval)
+		sockets := make(chan net.Conn, 2) // of the first subscription and the second
+		config.BeforeConnect = func(context.Context, *pgx.ConnConfig) error {
+			if time.Now().Before(outageEnd) {
+				return errors.New("connection refused")
+			}
+			return nil
+		}
+		config.AfterConnect = func(_ context.Context, c *pgx.Conn) error {
+			sockets <- c.PgConn().Conn()
+			return nil
+		}
+		pool, err := pgxpool.NewWithConfig(t.Context(), config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(pool.Close)
+		s := storeOn(t, pool, Options{SingleConnection: true})
+		if s.Listening(t.Context()) == nil {
+			t.Fatal("the Store is listening during the outage")
+		}
+
+		// Only a waiter is notified when the listener's status changes.
+		ctx, stopWaiting := context.WithCancel(t.Context())
+		defer stopWaiting()
+		_, _ = s.waiting.Wait(ctx, "a", lease.NewID(), 0, func(context.Context) (lease.Standing, time.Duration, error) {
+			if s.listener.status() == nil {
+				stopWaiting()
+			}
+			return lease.Standing{}, never, nil
+		})
+
+		lost := time.Now()
+		_ = (<-sockets).Close()
+		<-sockets
+		if delay := time.Since(lost); delay != listenBackoff {
+			t.Errorf("the Store connected again after %v, want %v", delay, listenBackoff)
 		}
 	})
 }
