@@ -18,6 +18,9 @@ import (
 
 var shortOptions = redlatch.Options{MaxWait: 100 * ms}
 
+// abandonedJoinMemory is how long a Locker remembers an abandoned join after its withdrawal.
+const abandonedJoinMemory = time.Second
+
 // remote has the features of a store on another host.
 type remote struct{ driver.Store }
 
@@ -188,13 +191,42 @@ func TestAbandonedJoinIsNotReportedAsAHolder(t *testing.T) {
 				}
 				mustBe(t, (<-first).err, redlatch.ErrUnavailable)
 				mustUnlock(t, mustLock(t, l, "x", redlatch.Options{MaxWait: 2 * stall}))
-				synctest.Wait()
+				time.Sleep(abandonedJoinMemory + ms)
 				if n := l.Entries(); n > 0 {
 					t.Errorf("the Locker still has %d entries", n)
 				}
 			})
 		})
 	}
+}
+
+// The wait's only response names the abandoned claim, which is withdrawn before the wait ends.
+func TestWithdrawnJoinIsNotReportedAsAHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowJoins(noWakeups{memstore.New()})
+		l := locker(t, s, redlatch.Config{})
+		s.after.Store(int64(180 * ms))
+		_, err := l.Lock(t.Context(), "x", shortOptions)
+		mustBe(t, err, redlatch.ErrUnavailable)
+		s.after.Store(0)
+		_, err = l.Lock(t.Context(), "x", redlatch.Options{MaxWait: 90 * ms})
+		mustBe(t, err, redlatch.ErrUnavailable)
+		mustNotBe(t, err, redlatch.ErrHeld)
+	})
+}
+
+// If it waited for the withdrawal, its own join would be abandoned too, and so would every later one.
+func TestWaitDoesNotSpendItsTimeOnAnAbandonedJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowJoins(memstore.New())
+		l := locker(t, s, redlatch.Config{})
+		reader := redlatch.Options{MaxWait: 100 * ms, Shared: true}
+		s.after.Store(int64(400 * ms))
+		_, err := l.Lock(t.Context(), "x", reader)
+		mustBe(t, err, redlatch.ErrUnavailable)
+		s.after.Store(int64(60 * ms))
+		mustLock(t, l, "x", reader)
+	})
 }
 
 // The second join is refused and withdrawn while the first one still holds the lock.

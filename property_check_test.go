@@ -293,6 +293,7 @@ func (w *world) checkNothingRemains() {
 			w.t.Errorf("a claim of %s from %v ago remains", e.Owner.Name, time.Since(e.Joined))
 		}
 	}
+	time.Sleep(abandonedJoinMemory + ms)
 	for _, p := range w.processes {
 		if n := p.locks.Entries(); n > 0 {
 			w.t.Errorf("%d local queues or other entries remain", n)

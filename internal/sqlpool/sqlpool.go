@@ -22,7 +22,7 @@ import (
 type Pool struct {
 	db        *sql.DB
 	tasks     *batch.Tasks
-	loggingIn atomic.Bool // that login is in flight
+	loggingIn atomic.Bool // a login that can outlast its caller is in flight
 }
 
 // New returns a Pool for db. Canceling tasks interrupts its login.
@@ -104,13 +104,15 @@ func (p *Pool) open(ctx context.Context, minTime time.Duration) (*sql.Conn, erro
 	store := p.tasks.Context()
 	login, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(store, cancel)()
+	stopWatchingStore := context.AfterFunc(store, cancel)
+	defer stopWatchingStore()
 
 	earliestEnd := time.Now().Add(minTime)
-	defer context.AfterFunc(ctx, func() {
+	stopWatchingCaller := context.AfterFunc(ctx, func() {
 		elapsed.Pause(login, time.Until(earliestEnd))
 		cancel()
-	})()
+	})
+	defer stopWatchingCaller()
 
 	conn, err := p.db.Conn(login)
 	if err != nil && store.Err() != nil {
