@@ -1,130 +1,14 @@
 package engine
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 )
-
-// A database is a Backend that is 1 ms away. As on a row, its writes take turns, and each one that
-// has been sent is applied even if its caller gives up.
-type database struct {
-	*memory
-
-	row    chan struct{} // locked during a write
-	down   atomic.Bool
-	writes atomic.Int64
-}
-
-const (
-	databaseRoundTrip = time.Millisecond
-	commitTime        = 2 * time.Millisecond
-)
-
-func newDatabase() *database { return &database{memory: newMemory(0), row: make(chan struct{}, 1)} }
-
-func (d *database) statement(ctx context.Context, run func(context.Context)) error {
-	if d.down.Load() {
-		return &driver.Fault{Err: errors.New("connection refused")}
-	}
-	time.Sleep(databaseRoundTrip / 2)
-	run(context.WithoutCancel(ctx))
-	time.Sleep(databaseRoundTrip / 2)
-	return ctx.Err()
-}
-
-func (d *database) Load(ctx context.Context, name string) (rec Record, err error) {
-	err = d.statement(ctx, func(ctx context.Context) { rec, _ = d.memory.Load(ctx, name) })
-	return rec, err
-}
-
-func (d *database) Swap(ctx context.Context, old, next Record) (swapped bool, err error) {
-	err = d.statement(ctx, func(ctx context.Context) {
-		d.row <- struct{}{}
-		defer func() { <-d.row }()
-		if current, _ := d.memory.Load(ctx, next.Name); current.Version == old.Version {
-			time.Sleep(commitTime)
-			swapped, _ = d.memory.Swap(ctx, old, next)
-			d.writes.Add(1)
-		}
-	})
-	return swapped, err
-}
-
-// A crowd is a number of processes whose callers hold one lock for 5 ms, and pause for up to 20 ms.
-type crowd struct {
-	processes, callers int
-	options            redlatch.Options
-	timeout            time.Duration // of each call's context, or 0
-
-	calls, served, failed atomic.Int64 // failed omits ErrHeld
-	holders               atomic.Int64
-}
-
-// start runs the crowd until stop is called.
-func (c *crowd) start(t *testing.T, b Backend) (stop func()) {
-	var callers sync.WaitGroup
-	var stopped atomic.Bool
-	for process := range c.processes {
-		locks, err := redlatch.New(newStore(t, b), redlatch.Config{Owner: redlatch.Owner{Name: "u", Host: "h", PID: process + 1}})
-		must(t, err)
-		t.Cleanup(func() { _ = locks.Close(context.Background()) })
-		for caller := range c.callers {
-			random := rand.New(rand.NewPCG(uint64(process), uint64(caller)))
-			pause := func() { time.Sleep(time.Duration(random.Int64N(int64(20 * time.Millisecond)))) }
-			callers.Go(func() {
-				for pause(); !stopped.Load(); pause() {
-					c.call(t, locks)
-				}
-			})
-		}
-	}
-	return func() {
-		stopped.Store(true)
-		callers.Wait()
-	}
-}
-
-func (c *crowd) call(t *testing.T, locks *redlatch.Locker) {
-	ctx := t.Context()
-	if c.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.timeout)
-		defer cancel()
-	}
-	c.calls.Add(1)
-	held, err := locks.Lock(ctx, name, c.options)
-	if err != nil {
-		if !errors.Is(err, redlatch.ErrHeld) {
-			c.failed.Add(1)
-		}
-		return
-	}
-	if c.holders.Add(1) > 1 {
-		t.Error("two callers hold the lock")
-	}
-	c.served.Add(1)
-	time.Sleep(5 * time.Millisecond)
-	c.holders.Add(-1)
-	_ = held.Unlock() // it fails during an outage
-}
-
-// servedInASecond returns the number of holds in the next second.
-func (c *crowd) servedInASecond() int64 {
-	before := c.served.Load()
-	time.Sleep(time.Second)
-	return c.served.Load() - before
-}
 
 // mustSettle checks that the lock becomes free, and that no write follows.
 func (d *database) mustSettle(t *testing.T) {

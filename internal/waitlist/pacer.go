@@ -56,7 +56,9 @@ func (p *Pacer) Next(claimsAhead, waitersAhead int) time.Duration {
 }
 
 // WaitersAhead returns how many of the claims ahead of st are not granted in q.
-func WaitersAhead(q *lease.Queue, st lease.Standing) int {
-	holders := sort.Search(len(q.Claims), func(i int) bool { return !q.Claims[i].Held() })
-	return max(st.Ahead-holders, 0)
+func WaitersAhead(q *lease.Queue, st lease.Standing) int { return max(st.Ahead-Holders(q), 0) }
+
+// Holders returns the number of granted claims. They precede the waiters.
+func Holders(q *lease.Queue) int {
+	return sort.Search(len(q.Claims), func(i int) bool { return !q.Claims[i].Held() })
 }

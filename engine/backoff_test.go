@@ -1,0 +1,65 @@
+package engine
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
+)
+
+func TestPauseAfterAConflictGrowsWithTheClaimsAhead(t *testing.T) {
+	const attemptTime = 2 * time.Millisecond
+	var q lease.Queue
+	for range 100 {
+		_, err := q.Join(claim(long), time.Now())
+		must(t, err)
+	}
+	for title, tt := range map[string]struct {
+		standing lease.Standing
+		attempts int // that the longest pause leaves time for
+	}{
+		"the holder":       {lease.Standing{State: lease.Held}, 0},
+		"the first waiter": {lease.Standing{State: lease.Waiting, Ahead: 1}, minRivals},
+		"the last waiter":  {lease.Standing{State: lease.Waiting, Ahead: 99}, 99},
+	} {
+		var b backoff
+		b.countRivals(&q, [][]driver.Outcome{{{Standing: tt.standing}}}, tt.standing.State == lease.Held)
+		if first := b.next(attemptTime); first > minBackoff+attemptTime {
+			t.Errorf("%s first pauses for %v", title, first)
+		}
+		var longest time.Duration
+		for range 200 {
+			longest = max(longest, b.next(attemptTime))
+		}
+		if limit := minBackoff + time.Duration(tt.attempts)*attemptTime; longest > limit || longest < limit/2 {
+			t.Errorf("%s pauses for up to %v, want %v", title, longest, limit)
+		}
+	}
+}
+
+// If every client reserved the record after its first conflicts, most writes would be reservations.
+func TestCrowdThatArrivesTogetherJoinsWithFewWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const processes = 48
+		d := newDatabase()
+		var joins sync.WaitGroup
+		for range processes {
+			s := newStore(t, reservingDatabase{d})
+			joins.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), lease.CallTimeout)
+				defer cancel()
+				if _, err := s.Join(ctx, name, claim(long)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		joins.Wait()
+		if writes, reads := d.writes.Load(), d.loads.Load(); writes > processes*5/4 || reads > processes*10 {
+			t.Errorf("%d joins took %d writes and %d reads", processes, writes, reads)
+		}
+	})
+}
