@@ -13,7 +13,7 @@ func TestOnlyTheFirstHolderIsConfirmedByItsRead(t *testing.T) {
 	statements := countStatements(t, s)
 	wantPoll := func(c lease.Claim, state lease.State, wantStatements int64) {
 		t.Helper()
-		st, _, err := s.poll(t.Context(), "n", c.ID)
+		st, _, err := pollOnce(t, s, "n", c.ID)
 		if n := statements.others.Swap(0); err != nil || st.State != state || n != wantStatements {
 			t.Errorf("poll = %v, %v after %d statements; want %v after %d", st.State, err, n, state, wantStatements)
 		}

@@ -63,7 +63,7 @@ func TestSingleConnectionWaitsRenewsAndListens(t *testing.T) {
 	awaitListening(t, s)
 	leave(t, other, "n", first.claim, lease.Held)
 	// Wait would replace the connection if the machine stalled, and so exceed the role's limit.
-	if st, _, err := s.poll(t.Context(), "n", mine.ID); err != nil || st.State != lease.Held {
+	if st, _, err := pollOnce(t, s, "n", mine.ID); err != nil || st.State != lease.Held {
 		t.Fatalf("poll = %v, %v; want held", st.State, err)
 	}
 	renew(t, s, testHold{"n", mine, st})

@@ -91,3 +91,25 @@ func TestListeningResetsTheBackoff(t *testing.T) {
 		}
 	})
 }
+
+func TestWaiterWithoutNotificationsPacesItsPolls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Store{o: Options{Poll: defaultPoll}}
+		s.listener.attempted = make(chan struct{})
+		s.setListening(errNoNotifications)
+		w := s.newWaiter("n", lease.NewID())
+		var next result
+		next.Ahead = 1
+		if delay := w.delayAfter(next); delay > 5*time.Millisecond {
+			t.Errorf("the first waiter's first interval is %v", delay)
+		}
+		time.Sleep(2 * time.Second)
+		if delay := w.delayAfter(next); delay != defaultPoll {
+			t.Errorf("during a long hold, the interval is %v", delay)
+		}
+		s.setListening(nil)
+		if delay := w.delayAfter(next); delay != backupPoll {
+			t.Errorf("with notifications, the interval is %v", delay)
+		}
+	})
+}
