@@ -29,7 +29,7 @@ type phasedStore struct {
 
 	start  time.Time
 	phases []phase
-	joins  []time.Duration
+	joins  []time.Duration // and rechecks
 }
 
 func newPhasedStore(store driver.Store, phases ...phase) *phasedStore {
@@ -58,6 +58,9 @@ func (s *phasedStore) Join(ctx context.Context, name string, c lease.Claim) (lea
 }
 
 func (s *phasedStore) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+	if rev == 0 {
+		s.joins = append(s.joins, time.Since(s.start))
+	}
 	for s.current().err == nil {
 		untilNextPhase, cancel := context.WithDeadline(ctx, s.start.Add(s.current().until))
 		st, err := s.Store.Wait(untilNextPhase, name, id, rev)
@@ -231,13 +234,13 @@ func TestLastCallOfAWait(t *testing.T) {
 		timeout, shutdown time.Duration
 		want              time.Duration
 	}{
-		"a poll before MaxWait":             {o: redlatch.Options{MaxWait: second}, want: 900 * ms},
-		"a poll before a long MaxWait":      {o: redlatch.Options{MaxWait: time.Minute}, want: 59 * second},
-		"a poll before the last attempt":    {o: attempts, want: 1800 * ms},
-		"a poll before an earlier deadline": {o: attempts, timeout: second, want: 900 * ms},
-		"no poll in a very short wait":      {o: redlatch.Options{MaxWait: 90 * ms}},
-		"a final call in place of a poll":   {final: true, o: redlatch.Options{MaxWait: second}, want: second},
-		"no final call after a shutdown":    {final: true, o: redlatch.Options{MaxWait: second}, shutdown: 500 * ms},
+		"a recheck before MaxWait":             {o: redlatch.Options{MaxWait: second}, want: 900 * ms},
+		"a recheck before a long MaxWait":      {o: redlatch.Options{MaxWait: time.Minute}, want: 59 * second},
+		"a recheck before the last attempt":    {o: attempts, want: 1800 * ms},
+		"a recheck before an earlier deadline": {o: attempts, timeout: second, want: 900 * ms},
+		"no recheck in a very short wait":      {o: redlatch.Options{MaxWait: 90 * ms}},
+		"a final call in place of a recheck":   {final: true, o: redlatch.Options{MaxWait: second}, want: second},
+		"no final call after a shutdown":       {final: true, o: redlatch.Options{MaxWait: second}, shutdown: 500 * ms},
 		"no final call after a failed call": {
 			final: true, o: redlatch.Options{MaxWait: second, RetryFor: time.Minute}, phases: []phase{{until: second - 1}, {time.Hour, errDown}},
 		},
@@ -269,7 +272,7 @@ func TestLastCallOfAWait(t *testing.T) {
 	}
 }
 
-func TestFailedPollEndsAWaitWithItsOwnClaim(t *testing.T) {
+func TestFailedRecheckEndsAWaitWithItsOwnClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		healAtEnd(t, m)

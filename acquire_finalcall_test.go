@@ -142,8 +142,8 @@ func TestFinalCallIsOmittedIfItCannotHelp(t *testing.T) {
 				}
 				_, err := locker(t, m, redlatch.Config{}).Lock(t.Context(), "x", redlatch.Options{MaxWait: time.Second})
 				mustBe(t, err, redlatch.ErrHeld)
-				if joins := m.joins.Load(); joins != 2 {
-					t.Errorf("%d joins, want the claim and its poll", joins)
+				if calls := m.joins.Load() + m.rechecks.Load(); calls != 2 {
+					t.Errorf("%d calls, want the claim and its recheck", calls)
 				}
 			})
 		})

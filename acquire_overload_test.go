@@ -3,6 +3,7 @@ package redlatch_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,39 +17,68 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-const overloadMark = 2 * time.Second // how long a lock counts as overloaded
+const pollingTime = 2 * time.Second // after a short wait has run out on an overloaded lock
 
 // A crowdedLock is a lock whose claims, apart from those of l, a test controls.
 type crowdedLock struct {
-	t      *testing.T
-	store  *memstore.Store
-	seen   *slowJoins // the calls of l
-	l      *redlatch.Locker
-	claims []string
+	t     *testing.T
+	store *memstore.Store
+	seen  *slowJoins // the calls of l
+	l     *redlatch.Locker
+	kind  lease.Claim // has the mode and the weight of the other claims
 }
 
-// newCrowdedLock returns a lock with n claims, after a short wait for it has run out.
-func newCrowdedLock(t *testing.T, n int) *crowdedLock {
+// newLockWithClaims returns a lock with n claims.
+func newLockWithClaims(t *testing.T, n int, kind lease.Claim) *crowdedLock {
 	store := memstore.New()
-	c := &crowdedLock{t: t, store: store, seen: newSlowJoins(store)}
+	c := &crowdedLock{t: t, store: store, seen: newSlowJoins(store), kind: kind}
 	c.l = locker(t, c.seen, redlatch.Config{})
 	for pid := range n {
 		c.join(pid + 1)
 	}
+	return c
+}
+
+// newCrowdedLock returns a lock with n claims, after its waiters have given up during a short wait.
+func newCrowdedLock(t *testing.T, n int) *crowdedLock {
+	c := newLockWithClaims(t, n, lease.Claim{})
+	c.replaceWaitersSoon()
 	c.mustGiveUp(shortOptions)
 	return c
 }
 
+// replaceWaitersSoon makes the waiters give up and join again, just after the next call has begun.
+func (c *crowdedLock) replaceWaitersSoon() {
+	time.AfterFunc(ms, func() {
+		queue := must(c.store.Inspect(c.t.Context(), "x"))
+		for _, waiter := range queue.Waiters() {
+			if waiter.Owner.Name == "other" {
+				must(c.store.Leave(c.t.Context(), "x", waiter.ID, 0, lease.Seal{}))
+				waiter.ID = lease.NewID()
+				must(c.store.Join(c.t.Context(), "x", waiter.Claim))
+			}
+		}
+	})
+}
+
 func (c *crowdedLock) join(pid int) {
-	claim := lease.Claim{ID: lease.NewID(), TTL: time.Hour, Owner: lease.Owner{Name: "other", PID: pid}}
+	claim := c.kind
+	claim.ID = lease.NewID()
+	claim.TTL = time.Hour
+	claim.Owner = lease.Owner{Name: "other", PID: pid}
 	must(c.store.Join(c.t.Context(), "x", claim))
-	c.claims = append(c.claims, claim.ID)
+}
+
+// others returns the claims that the test controls.
+func (c *crowdedLock) others() []lease.Entry {
+	claims := must(c.store.Inspect(c.t.Context(), "x")).Claims
+	return slices.DeleteFunc(claims, func(e lease.Entry) bool { return e.Owner.Name != "other" })
 }
 
 // keep removes all claims but the last n.
 func (c *crowdedLock) keep(n int) {
-	for ; len(c.claims) > n; c.claims = c.claims[1:] {
-		must(c.store.Leave(c.t.Context(), "x", c.claims[0], 0, lease.Seal{}))
+	for claims := c.others(); len(claims) > n; claims = claims[1:] {
+		must(c.store.Leave(c.t.Context(), "x", claims[0].ID, 0, lease.Seal{}))
 	}
 }
 
@@ -71,12 +101,12 @@ func TestWhichWaitsStayOutOfTheQueue(t *testing.T) {
 		o      redlatch.Options
 		queued bool
 	}{
-		"a short wait":          {claims: 5, o: shortOptions},
-		"a reader":              {claims: 5, o: redlatch.Options{MaxWait: 100 * ms, Shared: true}},
-		"behind a short queue":  {claims: 4, o: shortOptions, queued: true},
-		"a long wait":           {claims: 5, o: redlatch.Options{MaxWait: time.Second}, queued: true},
-		"a limit on attempts":   {claims: 5, o: redlatch.Options{MaxWait: 100 * ms, MaxAttempts: 2}, queued: true},
-		"after the mark's time": {claims: 5, later: overloadMark + ms, o: shortOptions, queued: true},
+		"a short wait":         {claims: 5, o: shortOptions},
+		"a reader":             {claims: 5, o: redlatch.Options{MaxWait: 100 * ms, Shared: true}},
+		"behind a short queue": {claims: 4, o: shortOptions, queued: true},
+		"a more patient wait":  {claims: 5, o: redlatch.Options{MaxWait: time.Second}, queued: true},
+		"a limit on attempts":  {claims: 5, o: redlatch.Options{MaxWait: 100 * ms, MaxAttempts: 2}, queued: true},
+		"after a pause":        {claims: 5, later: pollingTime + ms, o: shortOptions, queued: true},
 	} {
 		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -91,13 +121,148 @@ func TestWhichWaitsStayOutOfTheQueue(t *testing.T) {
 	}
 }
 
+// Each waiter of the crowd gives up once during a wait, unless it is patient.
+func TestOverloadDependsOnHowFastCallersGiveUp(t *testing.T) {
+	const slots = 1_000_000
+	for title, tt := range map[string]struct {
+		waiters    int
+		arePatient bool
+		wait       time.Duration
+		weight     int // of a semaphore's claims
+		overloaded bool
+	}{
+		"a dozen callers with a second":        {waiters: 11, wait: time.Second - ms},
+		"twenty callers with a second":         {waiters: 20, wait: time.Second, overloaded: true},
+		"twenty callers with two seconds":      {waiters: 20, wait: 2 * time.Second},
+		"sixty callers with two seconds":       {waiters: 60, wait: 2 * time.Second, overloaded: true},
+		"sixty callers with ten seconds":       {waiters: 60, wait: 10 * time.Second},
+		"300 callers with twenty seconds":      {waiters: 300, wait: 20 * time.Second, overloaded: true},
+		"one caller behind sixty patient ones": {waiters: 60, arePatient: true, wait: time.Second},
+		"a few callers with a brief wait":      {waiters: 4, wait: 50 * ms, overloaded: true},
+		"a semaphore":                          {waiters: 60, wait: 2 * time.Second, weight: slots / 8, overloaded: true},
+		"a semaphore with a few waiters":       {waiters: 3, wait: 100 * ms, weight: slots / 8},
+	} {
+		for limit, byDeadline := range map[string]bool{"MaxWait": false, "deadline": true} {
+			t.Run(title+"/"+limit, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					holders, kind, o := 1, lease.Claim{}, redlatch.Options{}
+					if tt.weight > 0 {
+						holders = slots / tt.weight
+						kind = lease.Claim{Mode: lease.Permit, Slots: slots, Need: tt.weight}
+						o = redlatch.Options{Slots: slots, Weight: tt.weight}
+					}
+					timeout := tt.wait
+					if !byDeadline {
+						o.MaxWait, timeout = tt.wait, time.Hour
+					}
+					c := newLockWithClaims(t, holders+tt.waiters, kind)
+					for range 2 {
+						if !tt.arePatient {
+							c.replaceWaitersSoon()
+						}
+						ctx, cancel := context.WithTimeout(t.Context(), timeout)
+						_, err := c.l.Lock(ctx, "x", o)
+						cancel()
+						mustBe(t, err, redlatch.ErrHeld)
+					}
+					if polled := c.seen.polls.Load() > 0; polled != tt.overloaded {
+						t.Errorf("the second wait polled: %t", polled)
+					}
+				})
+			})
+		}
+	}
+}
+
+// Thirty claims leave the queue during each wait, but nearly all of them have been served.
+func TestRareTimeoutInAFastQueueIsNoOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := redlatch.Options{MaxWait: time.Second}
+		c := newLockWithClaims(t, 0, lease.Claim{})
+		fill := func() {
+			for pid := range 30 {
+				c.join(pid + 1)
+			}
+		}
+		for range 3 {
+			fill()
+			time.AfterFunc(800*ms, func() { c.keep(0) })
+			mustUnlock(t, mustLock(t, c.l, "x", o))
+		}
+		fill()
+		for timeouts, wantPolls := range []bool{false, false, true} {
+			c.replaceWaitersSoon()
+			c.mustGiveUp(o)
+			if polled := c.seen.polls.Load() > 0; polled != wantPolls {
+				t.Errorf("after %d timeouts, the wait polled: %t", timeouts, polled)
+			}
+		}
+	})
+}
+
+// The store has not yet withdrawn the claims ahead, so they look like those of patient callers.
+func TestSlowStoreIsOverloadedAlthoughItsQueueDoesNotMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLockWithClaims(t, 40, lease.Claim{})
+		c.seen.before.Store(int64(300 * ms))
+		o := redlatch.Options{MaxWait: 2 * time.Second}
+		c.mustGiveUp(o)
+		c.seen.before.Store(0)
+		if c.mustGiveUp(o) {
+			t.Error("the second wait was queued")
+		}
+	})
+}
+
+// A poller cannot tell that the crowd has gone.
+func TestPollerBehindALongHoldReturnsToTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := redlatch.Options{MaxWait: time.Second}
+		c := newLockWithClaims(t, 30, lease.Claim{})
+		c.replaceWaitersSoon()
+		c.mustGiveUp(o)
+		c.keep(1)
+		polled := 0
+		for polled < 100 && !c.mustGiveUp(o) {
+			polled++
+		}
+		if polled < 25 || polled > 30 || !c.mustGiveUp(o) {
+			t.Errorf("%d waits polled", polled)
+		}
+	})
+}
+
+func TestLongerWaitsPollLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := redlatch.Options{MaxWait: 2 * time.Second}
+		c := newLockWithClaims(t, 60, lease.Claim{})
+		c.replaceWaitersSoon()
+		c.mustGiveUp(o)
+		c.mustGiveUp(o)
+		if polls := c.seen.polls.Load(); polls < 5 || polls > 12 {
+			t.Errorf("%d polls in %v", polls, o.MaxWait)
+		}
+	})
+}
+
+func TestRecheckDoesNotJoinAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLockWithClaims(t, 1, lease.Claim{})
+		c.mustGiveUp(redlatch.Options{MaxWait: 2 * time.Second})
+		if joins := c.seen.joins.Load(); joins != 1 {
+			t.Errorf("%d joins, and each writes the queue", joins)
+		}
+	})
+}
+
 func TestCrowdThatWaitsForASealOverloadsTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCrowdedLock(t, 1)
-		must(c.store.Leave(t.Context(), "x", c.claims[0], 0, lease.Seal{For: time.Hour}))
+		must(c.store.Leave(t.Context(), "x", c.others()[0].ID, 0, lease.Seal{For: time.Hour}))
 		for pid := range 5 {
 			c.join(pid + 2)
 		}
+		c.replaceWaitersSoon()
 		for _, polls := range []bool{false, true} {
 			if _, err := c.l.Lock(t.Context(), "x", shortOptions); !errors.Is(err, redlatch.ErrSealed) || (c.seen.polls.Load() > 0) != polls {
 				t.Errorf("got %v after %d polls", err, c.seen.polls.Load())
@@ -251,11 +416,11 @@ func TestPollerBetweenTwoWaitersIsNotQueued(t *testing.T) {
 
 func TestPollsSlowDownWithTheStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowdedLock(t, 5)
-		c.seen.after.Store(int64(10 * ms))
+		c := newCrowdedLock(t, 20)
+		c.seen.after.Store(int64(20 * ms))
 		c.mustGiveUp(redlatch.Options{MaxWait: 900 * ms})
-		if polls := c.seen.polls.Load(); polls < 5 || polls > 10 {
-			t.Errorf("%d polls of 10 ms in 900 ms", polls)
+		if polls := c.seen.polls.Load(); polls < 3 || polls > 5 {
+			t.Errorf("%d polls of 20 ms in 900 ms", polls)
 		}
 	})
 }
@@ -269,7 +434,7 @@ func TestPollingContinuesOnlyWhileItIsFair(t *testing.T) {
 		"a crowd of pollers":                {step: func(c *crowdedLock, round int) { c.join(10 + round); c.keep(1) }},
 		"one process that acquires anew":    {step: func(c *crowdedLock, _ int) { c.join(10); c.keep(1) }, queued: true},
 		"a store too distant for two polls": {step: func(c *crowdedLock, _ int) { c.keep(1); c.seen.after.Store(int64(20 * ms)) }, queued: true},
-		"others wait in the queue":          {step: func(*crowdedLock, int) {}, queued: true},
+		"others wait in the queue":          {step: func(*crowdedLock, int) {}},
 	} {
 		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -286,28 +451,61 @@ func TestPollingContinuesOnlyWhileItIsFair(t *testing.T) {
 	}
 }
 
-// The second call creates the shared claim, which then serves the third.
-func TestPatientWaiterOnAPollingClaimIsQueuedAfterTheOverload(t *testing.T) {
+// A semaphore does not place a poller by its age, so the waiters would get every slot.
+func TestPollerOfASemaphoreReturnsToTheQueueIfOthersWaitThere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCrowdedLock(t, 5)
-		c.seen.queued.Store(0)
-		direct := startLock(t.Context(), c.l, shortOptions)
-		synctest.Wait()
-		shared := startLock(t.Context(), c.l, shortOptions)
-		synctest.Wait()
-		patient := startLock(t.Context(), c.l, redlatch.Options{})
-		mustBe(t, (<-direct).err, redlatch.ErrHeld)
-		mustNameHolder(t, (<-shared).err, "other")
-		if n := c.seen.queued.Load(); n != 0 {
-			t.Errorf("%d claims were queued during the overload", n)
+		o := redlatch.Options{MaxWait: 100 * ms, Slots: 2}
+		c := newLockWithClaims(t, 10, lease.Claim{Mode: lease.Permit, Slots: o.Slots})
+		c.replaceWaitersSoon()
+		c.mustGiveUp(o)
+		polled := 0
+		for polled < 100 && !c.mustGiveUp(o) {
+			polled++
 		}
-		time.Sleep(overloadMark)
-		if c.seen.queued.Load() != 1 {
-			t.Error("the shared claim was not queued after the overload")
+		if polled < 15 || polled > 20 {
+			t.Errorf("%d waits polled", polled)
 		}
-		c.keep(0)
-		mustBe(t, (<-patient).err, nil)
 	})
+}
+
+// The crowd now polls, so the queue no longer shows it.
+func TestTimeoutSoonAfterAnOverloadResumesPolling(t *testing.T) {
+	for later, wantQueued := range map[time.Duration]bool{10 * time.Second: false, time.Minute: true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCrowdedLock(t, 5)
+			c.keep(1)
+			time.Sleep(later)
+			if first, second := c.mustGiveUp(shortOptions), c.mustGiveUp(shortOptions); !first || second != wantQueued {
+				t.Errorf("%v after an overload, two waits were queued: %t and %t", later, first, second)
+			}
+		})
+	}
+}
+
+// The second call creates the shared claim, which then serves the third.
+func TestPatientWaiterOnAPollingClaimIsQueued(t *testing.T) {
+	for title, o := range map[string]redlatch.Options{"no limit": {}, "a long wait": {MaxWait: time.Minute}} {
+		t.Run(title, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCrowdedLock(t, 5)
+				c.seen.queued.Store(0)
+				direct := startLock(t.Context(), c.l, shortOptions)
+				shared := startLock(t.Context(), c.l, shortOptions)
+				time.Sleep(50 * ms)
+				if n := c.seen.queued.Load(); n != 0 {
+					t.Errorf("%d claims were queued during the overload", n)
+				}
+				patient := startLock(t.Context(), c.l, o)
+				mustBe(t, (<-direct).err, redlatch.ErrHeld)
+				mustNameHolder(t, (<-shared).err, "other")
+				if c.seen.queued.Load() == 0 {
+					t.Error("the shared claim was not queued for its patient waiter")
+				}
+				c.keep(0)
+				mustBe(t, (<-patient).err, nil)
+			})
+		})
+	}
 }
 
 // Otherwise its caller would fall back, although the holder may still be running.

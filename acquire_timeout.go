@@ -70,9 +70,16 @@ func (s *timeoutState) requestRecheck() {
 	}
 }
 
-// recheck joins again after requestRecheck has interrupted a Wait.
+// recheck queries the store after requestRecheck has interrupted a Wait. Where a join would write the
+// whole queue, it only reads.
 func (a *attempt) recheck(ctx context.Context) (lease.Standing, error) {
 	a.waitCtx = nil
+	if a.l.withdrawalsWrite() { // mutant: recheck-reads
+		const unknownRevision = 0 // Wait returns after one read
+		ctx, cancel := context.WithTimeout(ctx, lease.CallTimeout)
+		defer cancel()
+		return a.l.store.Wait(ctx, a.name, a.claim.ID, unknownRevision)
+	}
 	a.ask.Failed() // the Wait got no response, so the next call is a Join
 	a.ask.Look(elapsed.Now())
 	return a.join(ctx)

@@ -30,6 +30,8 @@ type network struct {
 	down   bool            // all calls are refused
 	left   map[string]bool // the claims whose Leave has arrived
 	polls  []time.Time     // when a claim that polls was refused
+
+	longestWait time.Duration // the longest limit of the process's calls so far
 }
 
 // A callFault is what a network does to one call.
@@ -150,7 +152,13 @@ func (n *network) Wait(ctx context.Context, name, id string, rev uint64) (lease.
 }
 
 // pollPause returns the longest time between two calls of a claim that polls.
-func (n *network) pollPause() time.Duration { return 2 * (10*ms + 8*n.roundTrip) }
+func (n *network) pollPause() time.Duration { return 2 * max(10*ms+8*n.roundTrip, n.longestWait/10) }
+
+func (n *network) recordWait(limit time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.longestWait = max(n.longestWait, limit)
+}
 
 // polledBetween reports whether a claim was between two polls at some time in the interval.
 func (n *network) polledBetween(from, to time.Time) bool {

@@ -275,6 +275,7 @@ func (c *call) acquire() (*redlatch.Held, error) {
 		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 	}
+	c.process.network.recordWait(max(c.o.MaxWait, c.timeout))
 	if c.try {
 		return c.process.locks.TryLock(ctx, "x", c.o)
 	}

@@ -93,8 +93,8 @@ func TestRecentResponseSparesAPoll(t *testing.T) {
 		for _, err := range lockTogether(t, a, 3, redlatch.Options{MaxWait: 40 * ms}) {
 			mustBe(t, err, redlatch.ErrHeld)
 		}
-		if joins := m.joins.Load(); joins != 2 {
-			t.Errorf("%d joins, want a direct claim and a shared one", joins)
+		if calls := m.joins.Load() + m.rechecks.Load(); calls != 2 {
+			t.Errorf("%d calls, want a direct claim and a shared one", calls)
 		}
 	})
 }

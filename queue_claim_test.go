@@ -128,7 +128,7 @@ func TestGrantThatFindsNoWaiterIsWithdrawn(t *testing.T) {
 func TestClaimIsWithdrawnIfAnotherServesItsWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := redlatch.Options{Slots: 2 * window}
-		const ownClaims = 4 * window
+		const ownClaims = window
 		withdrawn := make(chan struct{})
 		store := memstore.New()
 		l := locker(t, onJoin(store, func(ctx context.Context, n int64, send func() error) error {

@@ -53,7 +53,7 @@ func (s distantStore) Leave(ctx context.Context, name, id string, ticket uint64,
 
 func (s distantStore) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	st, err := s.Store.Wait(ctx, name, id, rev)
-	for err == nil && st.State == lease.Waiting {
+	for rev != 0 && err == nil && st.State == lease.Waiting {
 		st, err = s.Store.Wait(ctx, name, id, st.Rev)
 	}
 	select {
@@ -227,8 +227,8 @@ func TestRule9SimultaneousWaitersShareOnePoll(t *testing.T) {
 				grants++
 			}
 		}
-		if joins := m.joins.Load(); grants != 1 || joins > 4 {
-			t.Errorf("%d grants with %d joins, want 1 with three claims and a poll", grants, joins)
+		if calls := m.joins.Load() + m.rechecks.Load(); grants != 1 || calls > 4 {
+			t.Errorf("%d grants with %d calls, want 1 with three claims and a recheck", grants, calls)
 		}
 	})
 }

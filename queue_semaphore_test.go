@@ -15,7 +15,8 @@ import (
 )
 
 // window is the number of own claims, and of shared claims, that a Locker has for a small semaphore.
-const window = 16
+// redisWindow applies to a store whose claims do not share a record.
+const window, redisWindow = 4, 16
 
 // startFailing starts n acquisitions in order. The function that it returns waits for their errors.
 func startFailing(ctx context.Context, l *redlatch.Locker, n int, o redlatch.Options) (wait func() []error) {
@@ -42,21 +43,30 @@ func storedWaiters(t *testing.T, l *redlatch.Locker) int {
 }
 
 func TestSemaphoreClaimsAreBounded(t *testing.T) {
-	for _, test := range []struct{ slots, weight, want int }{
-		{1, 0, 2 * window}, {20, 0, 80}, {20, 1, 80}, {1000, 50, 80},
+	for _, test := range []struct {
+		slots, weight   int
+		onRedis         bool
+		atFirst, atMost int
+	}{
+		{1, 0, true, 2 * redisWindow, 2 * redisWindow}, {20, 0, true, 80, 80}, {20, 1, true, 80, 80}, {1000, 50, true, 80, 80},
+		{1, 0, false, 2 * window, 2 * window}, {20, 0, false, 2 * window, 20 + window},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, m := pair(t)
+			if test.onRedis {
+				m.Store = finalStore{Store: m.Store}
+				a = locker(t, m, redlatch.Config{})
+			}
 			const n = 200
 			first := mustLock(t, b, "x", redlatch.Options{Slots: test.slots, Weight: test.slots})
 			got := startWaiters(t, a, n, redlatch.Options{Slots: test.slots, Weight: test.weight})
-			if stored := storedWaiters(t, b); stored != test.want {
+			if stored := storedWaiters(t, b); stored != test.atFirst {
 				t.Errorf("%+v: %d claims wait in the store for %d goroutines", test, stored, n)
 			}
 			mustUnlock(t, first)
 			for range n {
 				held := <-got
-				if stored := storedWaiters(t, b); stored > test.want {
+				if stored := storedWaiters(t, b); stored > test.atMost {
 					t.Fatalf("%+v: %d claims wait in the store", test, stored)
 				}
 				mustUnlock(t, held)
@@ -67,6 +77,26 @@ func TestSemaphoreClaimsAreBounded(t *testing.T) {
 			mustBeIdle(t, b, "x")
 		})
 	}
+}
+
+// With a fixed window, the last of these calls would wait for 25 round trips.
+func TestWindowGrowsWithTheHoldsWhileSlotsAreFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const callers, roundTrip = 25 * window, 10 * ms
+		l := locker(t, &faultyStore{Store: memstore.New(), late: roundTrip}, redlatch.Config{})
+		start := time.Now()
+		var calls sync.WaitGroup
+		for range callers {
+			calls.Go(func() {
+				_, err := l.Lock(t.Context(), "x", redlatch.Options{Slots: callers})
+				mustBe(t, err, nil)
+			})
+		}
+		calls.Wait()
+		if took := time.Since(start); took > 6*roundTrip {
+			t.Errorf("%d free slots were filled after %v", callers, took)
+		}
+	})
 }
 
 // takeTurns starts n goroutines that each hold the semaphore for a second, and sends their labels.
@@ -116,12 +146,13 @@ func TestSemaphoreBacklogsTakeTurns(t *testing.T) {
 		order := make(chan int)
 		takeTurns(t, a, redlatch.Options{Slots: 1}, 0, n, order)
 		takeTurns(t, b, redlatch.Options{Slots: 1}, n, n, order)
+		const stored = 1 + 2*window // the holder and the claims that the first Locker has queued
 		var served [2]int
 		for _, i := range receive(order, 2*n) {
 			if i%n != served[i/n] {
 				t.Fatalf("waiter %d of Locker %d acquired after %d others", i%n, i/n, served[i/n])
 			}
-			if served[i/n]++; max(served[0]-served[1], served[1]-served[0]) > 2*window {
+			if served[i/n]++; max(served[0]-served[1], served[1]-served[0]) > stored {
 				t.Fatalf("one Locker is starved: the two have had %v holds", served)
 			}
 		}
@@ -135,8 +166,9 @@ func TestHeavyWaiterIsNotStarvedByBacklog(t *testing.T) {
 		order := make(chan int)
 		takeTurns(t, a, redlatch.Options{Slots: 4}, 0, n, order)
 		takeTurns(t, a, redlatch.Options{Slots: 4, Weight: 4}, n, 1, order)
-		if at := slices.Index(receive(order, n+1), n); at != 2*window {
-			t.Errorf("acquired after %d others, want the %d that were in the store", at, 2*window)
+		const stored = 4 + 2*window // the holders and the queued claims
+		if at := slices.Index(receive(order, n+1), n); at != stored {
+			t.Errorf("acquired after %d others, want the %d that were in the store", at, stored)
 		}
 	})
 }
