@@ -71,7 +71,7 @@ func (s *timeoutState) requestRecheck() {
 }
 
 // recheck queries the store after requestRecheck has interrupted a Wait. Where a join would write the
-// whole queue, it only reads.
+// whole queue, the recheck only reads.
 func (a *attempt) recheck(ctx context.Context) (lease.Standing, error) {
 	a.waitCtx = nil
 	if a.l.withdrawalsWrite() { // mutant: recheck-reads

@@ -146,7 +146,7 @@ func TestSemaphoreBacklogsTakeTurns(t *testing.T) {
 		order := make(chan int)
 		takeTurns(t, a, redlatch.Options{Slots: 1}, 0, n, order)
 		takeTurns(t, b, redlatch.Options{Slots: 1}, n, n, order)
-		const stored = 1 + 2*window // the holder and the claims that the first Locker has queued
+		const stored = 1 + 2*(1+window) // the holder and the claims that the first Locker has queued
 		var served [2]int
 		for _, i := range receive(order, 2*n) {
 			if i%n != served[i/n] {
@@ -159,6 +159,40 @@ func TestSemaphoreBacklogsTakeTurns(t *testing.T) {
 	})
 }
 
+// The first Locker begins with every slot.
+func TestSemaphoreBacklogsApproachEqualShares(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const slots, callers = 20, 60
+		a, b, _ := pair(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		var served [2]atomic.Int64
+		var work sync.WaitGroup
+		for i, l := range []*redlatch.Locker{a, b} {
+			for caller := range callers {
+				work.Go(func() {
+					for ctx.Err() == nil {
+						_ = l.Do(ctx, "x", redlatch.Options{Slots: slots}, func(context.Context, *redlatch.Held) error {
+							served[i].Add(1)
+							time.Sleep(time.Second + time.Duration(caller)*7*ms)
+							return nil
+						})
+					}
+				})
+			}
+			synctest.Wait()
+		}
+		time.Sleep(40 * time.Second)
+		served[0].Store(0)
+		served[1].Store(0)
+		time.Sleep(20 * time.Second)
+		cancel()
+		work.Wait()
+		if first, second := served[0].Load(), served[1].Load(); first > 2*second {
+			t.Errorf("the two Lockers have had %d and %d holds", first, second)
+		}
+	})
+}
+
 func TestHeavyWaiterIsNotStarvedByBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, _ := pair(t)
@@ -166,7 +200,7 @@ func TestHeavyWaiterIsNotStarvedByBacklog(t *testing.T) {
 		order := make(chan int)
 		takeTurns(t, a, redlatch.Options{Slots: 4}, 0, n, order)
 		takeTurns(t, a, redlatch.Options{Slots: 4, Weight: 4}, n, 1, order)
-		const stored = 4 + 2*window // the holders and the queued claims
+		const stored = 4 + 2*(4+window) // the holders and the queued claims
 		if at := slices.Index(receive(order, n+1), n); at != stored {
 			t.Errorf("acquired after %d others, want the %d that were in the store", at, stored)
 		}

@@ -63,7 +63,7 @@ type Store interface {
 	// Wait returns when the claim's standing may have changed since revision rev: it was granted,
 	// removed or sealed, or a poll is due. Wait may return early but must not miss a change, even
 	// one that preceded the call, so a store subscribes before it checks. It must also poll, so
-	// that a lost notification causes only a bounded delay.
+	// that a lost notification causes only a bounded delay. With revision 0, Wait returns after one read.
 	Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error)
 
 	// Notify calls f for claims broken through another Store, so that holders find out before their

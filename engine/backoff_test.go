@@ -41,6 +41,23 @@ func TestPauseAfterAConflictGrowsWithTheClaimsAhead(t *testing.T) {
 	}
 }
 
+// A release that has backed off for long must not overwrite the reservation of a distant renewal.
+func TestOnlyAHoldersRenewalStopsYieldingToAnotherHolder(t *testing.T) {
+	for title, tt := range map[string]struct {
+		req           *request
+		holds, yields bool
+	}{
+		"a holder's renewal": {req: &request{renews: true}, holds: true},
+		"a holder's release": {req: &request{leaves: true}, holds: true, yields: true},
+		"a waiter's renewal": {req: &request{renews: true}, yields: true},
+	} {
+		u := update{reqs: []*request{tt.req}, holds: tt.holds, limits: yieldLimits{perHolder: time.Hour}, start: driver.Now()}
+		if yields := u.yields(Record{Version: holderReserved}); yields != tt.yields {
+			t.Errorf("%s yields: %t", title, yields)
+		}
+	}
+}
+
 // If every client reserved the record after its first conflicts, most writes would be reservations.
 func TestCrowdThatArrivesTogetherJoinsWithFewWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

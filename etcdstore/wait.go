@@ -26,16 +26,19 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	}
 	w := s.addWaiter(s.keyspace(name), id)
 	defer s.removeWaiter(w, id)
-	select { // a poll before the watch starts would have to be repeated
-	case <-w.started:
-	case <-time.After(unwatchedPollInterval):
-	case <-ctx.Done():
+	readsOnce := rev == 0
+	if !readsOnce {
+		select { // a poll before the watch starts would have to be repeated
+		case <-w.started:
+		case <-time.After(unwatchedPollInterval):
+		case <-ctx.Done():
+		}
 	}
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (lease.Standing, time.Duration, error) {
 		if err := s.checkOpen(ctx); err != nil {
 			return lease.Standing{}, 0, err
 		}
-		st, err := withLeases(s, func() (lease.Standing, error) { return s.standing(ctx, w.keys, id) })
+		st, err := withLeases(s, func() (lease.Standing, error) { return s.standing(ctx, w.keys, id, readsOnce) })
 		next := unwatchedPollInterval
 		if w.active.Load() {
 			next = pollInterval
@@ -63,8 +66,9 @@ func (s *Store) poll(ctx context.Context, k keyspace) (*view, error) {
 }
 
 // standing polls for a waiting claim. A grant is dated from the claim's last confirmed renewal,
-// never from the read that found it.
-func (s *Store) standing(ctx context.Context, k keyspace, id string) (lease.Standing, error) {
+// never from the read that found it. The holder's remaining time costs a request, so it is set only
+// if wantsLeft is.
+func (s *Store) standing(ctx context.Context, k keyspace, id string, wantsLeft bool) (lease.Standing, error) {
 	for attempt := 0; ; attempt++ {
 		v, err := s.polls.Do(ctx, k, struct{}{})
 		if err != nil {
@@ -73,6 +77,8 @@ func (s *Store) standing(ctx context.Context, k keyspace, id string) (lease.Stan
 		st, stored := v.queue().Standing(id, v.now), v.claims[id]
 		if h := st.Holder; h != nil && v.claims[h.ID].isReservation() { // no event marks its end on the clock
 			st.Left = max(v.claims[h.ID].reservedFor(v.now), 0)
+		} else if h != nil && wantsLeft {
+			st.Left = s.leaseLeft(ctx, v.claims[h.ID])
 		}
 		stillWaiting := st.State == lease.Waiting && stored.alive
 		if st.State == lease.Gone || stillWaiting {

@@ -12,9 +12,9 @@ URL = sys.argv[1]
 
 def url_of_django_environ():
     cache_url = URL + "?client_class=django_redis.client.DefaultClient"
-    with redlatch.Client(cache_url) as client, redlatch.Client(URL) as observer:
-        with client.lock("report"):
-            assert observer.who("report").holders
+    client, observer = redlatch.Client(cache_url), redlatch.Client(URL)
+    with client, observer, client.lock("report"):
+        assert observer.who("report").holders
 
 
 if __name__ == "__main__":
