@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redlatch/redlatch v0.0.0-20270103104419-f27ccb002453
+	github.com/redlatch/redlatch v0.0.0-20270103111215-3642a307bd2d
 )
 
 require (

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/redlatch/redlatch v0.0.0-20270103104419-f27ccb002453
+	github.com/redlatch/redlatch v0.0.0-20270103111215-3642a307bd2d
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect
