@@ -59,7 +59,7 @@ func TestSemaphoreWaitersShareClaims(t *testing.T) {
 			requests[i] = f.send("acquire", `"name":"pool","slots":1,"wait_ms":60000`)
 			synctest.Wait()
 		}
-		f.wantClaims("pool", 32)
+		f.wantClaims("pool", 11) // the holder, and a window of five for direct claims and for shared ones
 		for _, id := range requests {
 			f.receive(id).ok()
 			f.call("release", `"hold":%d`, id).ok()
