@@ -49,7 +49,8 @@ func TestSemaphoreClaimsAreBounded(t *testing.T) {
 		atFirst, atMost int
 	}{
 		{1, 0, true, 2 * redisWindow, 2 * redisWindow}, {20, 0, true, 80, 80}, {20, 1, true, 80, 80}, {1000, 50, true, 80, 80},
-		{1, 0, false, 2 * window, 2 * window}, {20, 0, false, 2 * window, 20 + window},
+		{1, 0, false, 2 * window, 2 * window},
+		{20, 0, false, 2 * window, 20 + 1 + window}, // a hold counts until its release returns, and its successor's can begin sooner
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, m := pair(t)
