@@ -225,9 +225,11 @@ func (s site) testMarkdown(t *testing.T) {
 	b := s.open(t, "stores/", desktop)
 	b.want(`document.querySelector(".admonition.warning .admonition-title").innerText`, "Warning")
 	b.want(`document.querySelector("table th").innerText`, "setup")
-	b.want(`document.querySelector("article ol > li pre").innerText.startsWith("redlatch once")`, "true")
 	const source = "https://github.com/redlatch/redlatch/blob/main/verify/README.md#maintenance"
 	b.want(fmt.Sprintf(`[...document.links].some(link => link.href === %q)`, source), "true")
+
+	b.open(s.url + "operations/moving/")
+	b.want(`document.querySelector("article ol > li pre").innerText.startsWith("redis-cli")`, "true")
 }
 
 func (s site) testReference(t *testing.T) {

@@ -1,0 +1,362 @@
+"""Follows the manual's procedures that change a running system, while a fleet is working."""
+
+import dataclasses
+import os
+import re
+import select
+import socket
+import socketserver
+import subprocess
+import threading
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import psycopg
+import pytest
+
+import golang
+import pages
+import recipes
+import redlatch
+from fleet import HOSTS, ORDER, PLAIN, Fleet, Programs, events
+from restartable import HOST, RestartableRedis
+from support import command, until
+
+pytestmark = pytest.mark.proof
+
+CONFIGURATION = "docs/operations/configuration.md"
+MOVING = "docs/operations/moving.md"
+DAILY = "--per", "day", "--tz", "UTC"
+
+
+@pytest.fixture
+def fleet(binary, monkeypatch, tmp_path):
+    """A fleet that is not started yet. Request it last, so that it stops before the servers."""
+    recipes.avoid_hour(0)  # the jobs are daily
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", os.path.dirname(binary), prepend=os.pathsep)
+    hosts = Fleet()
+    yield hosts
+    hosts.kill()
+
+
+@pytest.fixture
+def two_stores(monkeypatch, request):
+    """Set OLD_URL and NEW_URL to new stores. By default, the move is from Redis to PostgreSQL."""
+    old_kind, new_kind = getattr(request, "param", "redis to postgres").split(" to ")
+    with golang.start_store(old_kind) as old, golang.start_store(new_kind) as new:
+        monkeypatch.setenv("REDLATCH_URL", old)
+        monkeypatch.setenv("OLD_URL", old)
+        monkeypatch.setenv("NEW_URL", new)
+        yield old, new
+
+
+@pytest.fixture
+def private_postgres_url():
+    with golang.start_store("postgres") as url:
+        yield url
+
+
+@pytest.fixture
+def two_redis_servers(tmp_path):
+    with ExitStack() as stack:
+        servers = []
+        for _ in range(2):
+            servers.append(RestartableRedis(tmp_path, "repl-diskless-sync-delay 0"))
+            stack.callback(servers[-1].stop)
+        yield servers
+
+
+def shell(script, **variables):
+    """Run commands that must succeed, and return their output."""
+    return subprocess.check_output(["sh", "-ec", script], env=os.environ | variables, text=True)
+
+
+def for_each_tenant(recipe):
+    """Replace a recipe's job with those of the fleet."""
+    return re.sub(r" report\b", " reports/$TENANT", recipe)
+
+
+def has_succeeded(url, job):
+    status = ["redlatch", "once", "--store", url, *DAILY, "--status", "--require-success", job]
+    return subprocess.run(status, check=False).returncode == 0
+
+
+def assert_paused(url, job):
+    with redlatch.Client(url) as client, pytest.raises(redlatch.Paused):
+        client.acquire(job, pause=True)
+
+
+def in_both_stores():
+    """Return the programs that lock in both stores."""
+    return Programs(
+        python=pages.example(MOVING, "def ship"),
+        lock_command=(
+            f"redlatch run -w 60 {ORDER} -- "
+            f"redlatch run --store env:NEW_URL -w 60 {ORDER} -- ./ship.sh"
+        ),
+        job_command=for_each_tenant(pages.example(MOVING, "exec ./report.sh", "sh")),
+    )
+
+
+def test_changing_only_the_url_is_unsafe(two_stores, fleet):
+    """This also shows that the fleet detects a wrong procedure."""
+    _, new = two_stores
+    fleet.start()
+    with pytest.raises(AssertionError, match=r"entered \S+ beside|repeated jobs"):
+        fleet.deploy(REDLATCH_URL=new)
+
+
+@pytest.mark.parametrize("two_stores", ["redis to postgres", "mysql to redis"], indirect=True)
+def test_locking_in_both_stores(two_stores, fleet):
+    _, new = two_stores
+    fleet.start()
+    fleet.deploy(in_both_stores())
+    fleet.deploy(REDLATCH_URL=new)
+    fleet.stop()
+    fleet.check()
+
+
+def test_job_that_is_running_in_the_new_store_is_no_success_in_the_old(two_stores, fleet):
+    old, new = two_stores
+    nested = ["sh", "-c", pages.example(MOVING, "exec ./report.sh", "sh")]
+    with redlatch.Client(new) as client, client.once("report", per="day", tz="UTC"):
+        assert subprocess.run(nested, check=False).returncode == 75
+        assert not has_succeeded(old, "report")
+
+
+def test_event_is_first_only_if_neither_store_has_seen_it(two_stores):
+    recipe = {}
+    exec(pages.example(MOVING, "def is_first"), recipe)
+    with recipe["new"] as new:
+        redlatch.mark("seen-in-old", every=86400)
+        new.mark("seen-in-new", every=86400)
+        names = "seen-in-old", "seen-in-new", "unseen", "unseen"
+        assert list(map(recipe["is_first"], names)) == [False, False, True, False]
+        assert not new.mark("unseen", every=86400)
+
+
+def test_each_store_has_its_own_row_of_fences(two_stores, postgres_url, fleet):
+    """No write is rejected, although the lock is contended in every mixture of hosts."""
+    _, new = two_stores
+
+    def also_writing(programs, statement):
+        indented = statement.replace("\n", "\n    ")
+        source = f"""
+import psycopg
+connection = psycopg.connect({postgres_url!r}, autocommit=True)
+ship_only = ship
+
+def write_invoices():
+    work("invoices")
+
+def ship(order_id):
+    ship_only(order_id)
+    {indented}
+"""
+        return dataclasses.replace(programs, python=programs.python + source)
+
+    def in_one_store(resource):
+        return f"""with redlatch.lock("invoices") as held, connection.transaction():
+    held.guard_transaction(connection.cursor(), {resource!r})
+    write_invoices()"""
+
+    fleet.start(also_writing(PLAIN, in_one_store(None)))
+    fleet.deploy(also_writing(in_both_stores(), pages.example(MOVING, "guard_transaction")))
+    fleet.deploy(also_writing(PLAIN, in_one_store("invoices-2")), REDLATCH_URL=new)
+    fleet.stop()
+    fleet.check()
+
+
+def test_stopping_and_switching(two_stores, fleet):
+    _, new = two_stores
+    fleet.start()
+    command("pause", "backup", "--for", "1h")
+    command("hold", "deploy", "--for", "1h")
+    fleet.stop()
+    listing = shell(pages.example(MOVING, "redlatch wait", "sh"))
+    assert "backup" in listing
+    assert "deploy" in listing
+
+    copy_success = for_each_tenant(pages.example(MOVING, "--require-success", "sh"))
+    pending = len(events("succeed"))
+    for tenant in range(pending + 1):
+        shell(f"{copy_success.strip()} || true", TENANT=str(tenant))
+        assert has_succeeded(new, f"reports/{tenant}") == (tenant < pending)
+    command("pause", "--store", new, "backup", "--for", "1h")
+    fleet.start(REDLATCH_URL=new)
+    assert_paused(new, "backup")
+
+
+def test_changing_the_namespace(monkeypatch, private_redis_url, fleet):
+    for variable in "REDLATCH_URL", "OLD_URL", "NEW_URL":
+        monkeypatch.setenv(variable, private_redis_url)
+    monkeypatch.setenv("REDLATCH_NAMESPACE", "old")
+    both = in_both_stores()
+    inner = "--store env:NEW_URL", "--namespace new"
+    in_both_namespaces = Programs(
+        python=both.python.replace('["NEW_URL"]', '["NEW_URL"], namespace="new"'),
+        lock_command=both.lock_command.replace(*inner),
+        job_command=both.job_command.replace(*inner).replace(
+            " exec", " REDLATCH_NAMESPACE=old exec"
+        ),
+    )
+    fleet.start()
+    fleet.deploy(in_both_namespaces)
+    fleet.deploy(REDLATCH_NAMESPACE="new")
+
+
+class HostName(socketserver.ThreadingTCPServer):
+    """Stands for a host name that can move: only new connections reach the new port."""
+
+    daemon_threads = True
+
+    def __init__(self, port):
+        super().__init__((HOST, 0), None)
+        self.port = port
+        self.url = f"redis://{HOST}:{self.server_address[1]}"
+
+    def finish_request(self, client, _):
+        with suppress(OSError), socket.create_connection((HOST, self.port)) as server:
+            peers = {client: server, server: client}
+            while True:
+                [source, *_], _, _ = select.select(peers, [], [])
+                data = source.recv(65536)
+                if not data:
+                    return
+                peers[source].sendall(data)
+
+
+@contextmanager
+def host_name(port):
+    with HostName(port) as name:
+        threading.Thread(target=name.serve_forever).start()
+        try:
+            yield name
+        finally:
+            name.shutdown()
+
+
+def run_redis_step(marker, awaited, old, new):
+    """Run a step's first command, and repeat its second until the output has the awaited text."""
+    script = pages.example(MOVING, marker, "sh")
+    script = script.replace("-h redis-1", f"-h {HOST} -p {old.port}")
+    script = script.replace("-h redis-2", f"-h {HOST} -p {new.port}")
+    action, query = script.replace("redis-1 6379", f"{HOST} {old.port}").splitlines()
+    assert shell(action) == "OK\n"
+    until(lambda: awaited in shell(query))
+
+
+def test_replicating_redis_and_moving_its_host_name(monkeypatch, two_redis_servers, fleet):
+    old, new = two_redis_servers
+    with host_name(old.port) as name:
+        monkeypatch.setenv("REDLATCH_URL", name.url)
+        fleet.start()
+        command("pause", "backup", "--for", "1h")
+        with redlatch.lock("long-work") as held:
+            run_redis_step("REPLICAOF", "master_link_status:up", old, new)
+            fleet.expects_errors = True
+            run_redis_step("FAILOVER", "role:master", old, new)
+            name.port = new.port
+            fleet.await_work()
+            held.renew()
+            old.stop()
+            fleet.await_work()
+            held.renew()
+        fleet.stop()
+    assert_paused(new.url, "backup")
+    assert " ok " in command("history", "--store", new.url, "reports/1")
+
+
+def test_replicating_redis_and_changing_the_url(monkeypatch, two_redis_servers, fleet):
+    old, new = two_redis_servers
+    monkeypatch.setenv("REDLATCH_URL", old.url)
+    fleet.start()
+    run_redis_step("REPLICAOF", "master_link_status:up", old, new)
+    fleet.await_work()
+    fleet.stop()
+    run_redis_step("FAILOVER", "role:master", old, new)
+    fleet.start(REDLATCH_URL=new.url)
+    for tenant in range(len(events("succeed")) - 1):
+        assert has_succeeded(new.url, f"reports/{tenant}")
+
+    old.call("CONFIG", "REWRITE")
+    old.restart()
+    with redlatch.Client(old.url) as forgotten_host, pytest.raises(redlatch.Unavailable):
+        forgotten_host.acquire(ORDER, wait=0)
+
+
+def test_rotating_a_redis_password(monkeypatch, restartable_redis, fleet):
+    server = restartable_redis
+    password_file = Path("password").absolute()
+    password_file.write_text("OLD")
+    url = f"redis://locker@{HOST}:{server.port}?password_file={password_file}"
+    monkeypatch.setenv("REDLATCH_URL", url)
+    server.call(*command("doctor", "--acl").replace("PASSWORD", "OLD").split())
+    add, remove = pages.example(CONFIGURATION, "ACL SETUSER", "text").splitlines()
+    fleet.start()
+    with redlatch.lock("long-work") as held:
+        server.call(*add.split())
+        fleet.await_work()
+        Path("password.new").write_text("NEW")
+        Path("password.new").replace(password_file)
+        fleet.await_work()  # a command that has read the old password has now logged in
+        server.call(*remove.split())
+        fleet.await_work()
+
+        fleet.expects_errors = True
+        server.call("CLIENT", "KILL", "USER", "locker")
+        fleet.await_work()
+        held.renew()
+
+
+def test_changing_to_a_second_postgresql_role(private_postgres_url, fleet):
+    server = urlsplit(private_postgres_url)
+    old_url, new_url = (
+        server._replace(netloc=f"{role}@{server.hostname}:{server.port}").geturl()
+        for role in ("app", "app2")
+    )
+    with psycopg.connect(private_postgres_url, autocommit=True) as administrator:
+        administrator.execute("CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app")
+        fleet.start(REDLATCH_URL=old_url)
+        administrator.execute(pages.example(CONFIGURATION, "CREATE ROLE", "sql"))
+        fleet.deploy(REDLATCH_URL=new_url)
+        administrator.execute("ALTER ROLE app NOLOGIN")
+        fleet.await_work()
+
+
+def test_turning_on_persistence(monkeypatch, restartable_redis, fleet):
+    server = restartable_redis
+    monkeypatch.setenv("REDLATCH_URL", server.url)
+    fleet.start()
+    for line in pages.example("docs/stores/redis.md", "appendonly", "conf").splitlines():
+        server.call("CONFIG", "SET", *line.split())
+    server.call("CONFIG", "REWRITE")
+
+    def is_rewritten():
+        info = server.call("INFO", "persistence")
+        return not info["aof_rewrite_in_progress"] and not info["aof_rewrite_scheduled"]
+
+    until(is_rewritten)
+    with redlatch.lock("long-work") as held:
+        fleet.expects_errors = True
+        server.restart()
+        fleet.await_work()
+        held.renew()
+    assert has_succeeded(server.url, "reports/0")
+
+
+def test_pausing_jobs_for_maintenance(monkeypatch, private_redis_url, fleet):
+    monkeypatch.setenv("REDLATCH_URL", private_redis_url)
+    recipe = pages.example("docs/operations/monitoring.md", "redlatch resume", "sh")
+    pause, wait, resume = recipe.replace("nightly/", "reports/").splitlines()
+    fleet.start(dataclasses.replace(PLAIN, python=PLAIN.python.replace("tz=", "pause=True, tz=")))
+    shell(pause)
+    shell(wait)
+    successes = events("succeed")
+    holds = len(events("leave"))
+    until(lambda: len(events("leave")) > holds + 10 * len(HOSTS))
+    assert events("succeed") == successes
+    shell(resume)
+    fleet.await_work()
