@@ -1,6 +1,7 @@
-# Build it in the repository's root:
+# Build it in the repository's root, and give each container the store's URL:
 #
 #   docker build -f examples/container/Dockerfile -t dispatcher .
+#   docker run --read-only --env REDLATCH_URL=redis://redis-1:6379/0 dispatcher
 #
 # The first stage installs redlatch from the clone, so it needs no published release. It downloads
 # only Go modules and Python's build tools.
@@ -18,6 +19,7 @@ FROM python:3.13-slim
 COPY --from=build /opt/venv /opt/venv
 COPY examples/container /app
 ENV PATH=/opt/venv/bin:$PATH
+# This file sets require = "distributed", so a container without REDLATCH_URL fails.
 ENV REDLATCH_CONFIG=/app/redlatch.toml
 USER 10001:10001
 # In this form, no shell stands between the stop signal and Python.
