@@ -1,0 +1,159 @@
+"""Changes a semaphore's limit as the manual advises, while Python and the command are working.
+
+Each job creates a file, and works until the test removes it. The files therefore never outnumber
+the holders.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import pytest
+
+import golang
+import pages
+from support import until
+
+pytestmark = pytest.mark.proof
+
+STORES = "files", "redis", "sentinel", "cluster", "postgres", "mysql", "etcd", "zookeeper"
+TURNS = 12  # the jobs that finish in each stage of a deployment
+
+JOB = """#!/bin/sh
+file=$(mktemp "running/$RELEASE-command-XXXXXX")
+while [ -e "$file" ]; do sleep 0.05; done
+"""
+
+WORKER = """
+import asyncio, contextlib, os, pathlib, uuid
+
+async def work():
+    while not os.path.exists("stop-" + os.environ["RELEASE"]):
+        with contextlib.suppress(redlatch.LockHeld):
+            async with {locks}:
+                file = pathlib.Path("running", os.environ["RELEASE"] + f"-python-{{uuid.uuid4()}}")
+                file.touch()
+                while file.exists():
+                    await asyncio.sleep(0.02)
+
+async def main():
+    await asyncio.gather(*(work() for _ in range({callers})))
+
+asyncio.run(main())
+"""
+
+
+class Fleet:
+    """Runs releases of an application. Each has Python tasks and commands, more than its limit."""
+
+    def __init__(self, cleanup: ExitStack) -> None:
+        self._cleanup = cleanup
+        self._processes: dict[str, list[subprocess.Popen[bytes]]] = {}
+
+    def start(self, release: str, limit: int, *, weighted: bool = True, plain: int = 0) -> None:
+        """Start a release that takes a plain semaphore of that size, the recipe's, or both."""
+        locks, command = [], "./encode.sh"
+        if weighted:
+            locks.append(f'tenant_slot("acme", {limit})')
+            printed = pages.example("docs/command/README.md", "--weight", "sh").strip()
+            command = printed.replace(" encode ", " tenants/acme ")
+        if plain:
+            locks.insert(0, f'redlatch.lock("plain", slots={plain})')
+            command = f"redlatch run --slots {plain} -w 1h plain -- {command}"
+        callers = limit // 2 + 1
+        worker = pages.example("docs/python/features.md", "tenant_slot")
+        worker += WORKER.format(locks=", ".join(locks), callers=callers)
+        loop = ["sh", "-ec", f"until [ -e stop-$RELEASE ]; do {command}; done"]
+        environment = {**os.environ, "RELEASE": release, "LIMIT": str(limit)}
+        self._processes[release] = []
+        for args in [[sys.executable, "-c", worker]] + [loop] * callers:
+            process = subprocess.Popen(args, env=environment, start_new_session=True)
+            self._cleanup.callback(kill, process)
+            self._processes[release].append(process)
+
+    def jobs(self) -> list[Path]:
+        """Return the running jobs, the oldest first. No worker may have failed."""
+        for processes in self._processes.values():
+            assert not any(process.poll() for process in processes)
+        return sorted(Path("running").iterdir(), key=lambda job: job.stat().st_mtime_ns)
+
+    def work_at_limit(self, limit: int) -> None:
+        """Finish jobs one at a time. Each must be replaced, by exactly one job."""
+        for _ in range(TURNS):
+            until(lambda: len(self.jobs()) >= limit)
+            jobs = self.jobs()
+            assert len(jobs) == limit
+            jobs[0].unlink()
+
+    def replace(self, old: str, new: str, limits: tuple[int, int]) -> None:
+        """Let two releases work together, and then stop the old one."""
+        finished: list[str] = []
+
+        def work_until(is_done: Callable[[], bool]) -> None:
+            while not is_done():
+                until(lambda: len(self.jobs()) >= min(limits))
+                jobs = self.jobs()
+                assert len(jobs) <= max(limits)
+                jobs[0].unlink()
+                finished.append(jobs[0].name)
+
+        def has_served(prefix: str) -> bool:
+            return any(job.startswith(prefix) for job in finished)
+
+        work_until(lambda: has_served(f"{new}-python") and has_served(f"{new}-command"))
+        target = len(finished) + TURNS
+        work_until(lambda: len(finished) == target)
+        Path(f"stop-{old}").touch()
+        work_until(lambda: all(process.poll() == 0 for process in self._processes[old]))
+
+
+def kill(process: subprocess.Popen[bytes]) -> None:
+    with process, suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+
+
+@pytest.fixture
+def fleet(
+    binary: str, kind: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> Iterator[Fleet]:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", os.path.dirname(binary), prepend=os.pathsep)
+    Path("running").mkdir()
+    Path("encode.sh").write_text(JOB)
+    Path("encode.sh").chmod(0o755)
+    with ExitStack() as cleanup:
+        if kind != "files":
+            monkeypatch.setenv("REDLATCH_URL", cleanup.enter_context(golang.start_store(kind)))
+        yield Fleet(cleanup)
+
+
+@pytest.mark.parametrize("kind", STORES)
+def test_rolling_change_never_exceeds_the_higher_limit(fleet: Fleet) -> None:
+    fleet.start("first", 8)
+    fleet.work_at_limit(8)
+
+    fleet.start("lowered", 4)
+    fleet.replace("first", "lowered", limits=(8, 4))
+    fleet.work_at_limit(4)
+
+    fleet.start("raised", 8)
+    fleet.replace("lowered", "raised", limits=(4, 8))
+    fleet.work_at_limit(8)
+
+
+@pytest.mark.parametrize("kind", ["redis", "postgres"])
+def test_converting_a_semaphore_never_exceeds_its_limit(fleet: Fleet) -> None:
+    fleet.start("plain", 4, weighted=False, plain=4)
+    fleet.work_at_limit(4)
+
+    fleet.start("both", 4, plain=4)
+    fleet.replace("plain", "both", limits=(4, 4))
+    fleet.work_at_limit(4)
+
+    fleet.start("weighted", 4)
+    fleet.replace("both", "weighted", limits=(4, 4))
+    fleet.work_at_limit(4)
