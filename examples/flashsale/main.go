@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/redisstore"
@@ -26,7 +27,12 @@ const (
 func main() {
 	addr := flag.String("addr", "localhost:6379", "Redis `address`")
 	flag.Parse()
-	sold, err := run(context.Background(), &redis.Options{Addr: *addr}, redlatch.Config{})
+	server := &redis.Options{
+		Addr: *addr,
+		// A maintenance handoff can mix up the responses of a connection.
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	}
+	sold, err := run(context.Background(), server, redlatch.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"sync"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/engine"
@@ -32,7 +33,11 @@ func init() {
 // Open returns a store on the server that listens on a Unix socket.
 func Open(socket string) (driver.Store, error) {
 	// The client must not retry: a repeated swap would report that the first one had failed.
-	client := redis.NewClient(&redis.Options{Network: "unix", Addr: socket, MaxRetries: -1, ContextTimeoutEnabled: true})
+	client := redis.NewClient(&redis.Options{
+		Network: "unix", Addr: socket, MaxRetries: -1, ContextTimeoutEnabled: true,
+		// A maintenance handoff can mix up the responses of a connection.
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	})
 	s, err := engine.New(backend{client}, engine.Options{})
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
