@@ -238,9 +238,6 @@ func TestGoExamplesCompile(t *testing.T) {
 	seen := 0
 	for page, text := range pages(t) {
 		for _, example := range blocks(text, "go") {
-			if strings.HasPrefix(example, "package main") {
-				continue // TestReadmeProgramBuilds
-			}
 			seen++
 			if !strings.Contains(code.String(), "\n"+dedent(example)) {
 				t.Errorf("%s: example not found in verify/docs, verify/fenced or examples:\n%s", page, example)
@@ -255,16 +252,12 @@ func TestGoExamplesCompile(t *testing.T) {
 // dedent removes leading tabs.
 func dedent(code string) string { return regexp.MustCompile(`(?m)^\t+`).ReplaceAllString(code, "") }
 
-// The README's program must build in a separate module that uses a local clone as docs/install.md
-// describes.
+// The program that the README links to must build in a separate module that uses a local clone as
+// docs/install.md describes.
 func TestReadmeProgramBuilds(t *testing.T) {
-	texts := pages(t)
-	programs := blocks(texts["README.md"], "go")
-	if len(programs) != 1 {
-		t.Fatalf("README.md has %d Go programs, want 1", len(programs))
-	}
+	program := readPage(t, "examples/hello/main.go")
 	var replace string
-	for _, lines := range blocks(texts["docs/install.md"], "sh") {
+	for _, lines := range blocks(readPage(t, "docs/install.md"), "sh") {
 		if strings.HasPrefix(lines, "go mod edit -replace") {
 			replace = lines
 		}
@@ -277,7 +270,7 @@ func TestReadmeProgramBuilds(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(programs[0]), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(program), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	sums, err := os.ReadFile(filepath.Join(root, "redisstore", "go.sum")) // avoids querying the checksum database

@@ -33,10 +33,10 @@ var (
 	// pythonPackage is the package in the environment of .ci/python, and its agent.
 	pythonPackage = command.and(inputs{files: []string{"python/src/...", "python/requirements-dev.txt", ".ci/python"}})
 
-	// installation is what go install and go get build, and the README's program.
+	// installation is what go install and go get build, and the program that uses it.
 	installation = command.and(inputs{
 		built: []string{"lockotel", "lockprom", "schedule"},
-		files: []string{"README.md", ".ci/modcache", ".ci/modules", ".ci/origin"},
+		files: []string{"examples/hello/main.go", ".ci/modcache", ".ci/modules", ".ci/origin"},
 	})
 
 	// distribution is what .ci/dist builds.
