@@ -1,8 +1,8 @@
 """Hosts that contend for a lock and for jobs while a test follows a procedure of the manual.
 
-In each round, a host holds orders/42, tries the pending job, and tries the latest completed job
-again. Each job can succeed on only one host, and fails on the others, so every host must take part.
-The work is written to a ledger in the working directory.
+In each round, a host holds orders/42, tries the latest completed job again, and tries the pending
+job. Each job can succeed on only one host, so every host must take part. The other hosts try the
+job once and fail. The work is written to a ledger in the working directory.
 """
 
 import os
@@ -64,18 +64,27 @@ echo "$HOST succeed reports/$TENANT" >>ledger
 """
 
 # A job exits with 1 if it fails, and with 75 if its inner command finds it running elsewhere.
-_COMMAND_HOST = """
+_COMMAND_HOST = f"""
+try_job() {{
+  TENANT=$1 sh -c "$JOB_COMMAND"
+  status=$?
+  case $status in
+  0 | 1 | 75) ;;
+  *) echo "$HOST error $status" >>ledger ;;
+  esac
+}}
+
+tried=none
 until [ -e "stop-$HOST" ]; do
   sh -c "$LOCK_COMMAND" || echo "$HOST error $?" >>ledger
   pending=$(grep -c succeed ledger)
-  for tenant in $pending $((pending > 0 ? pending - 1 : 0)); do
-    TENANT=$tenant sh -c "$JOB_COMMAND"
-    status=$?
-    case $status in
-    0 | 1 | 75) ;;
-    *) echo "$HOST error $status" >>ledger ;;
-    esac
-  done
+  if [ "$pending" -gt 0 ]; then
+    try_job $((pending - 1))
+  fi
+  if [ $((pending % {len(HOSTS)})) = "$HOST_NUMBER" ] || [ "$pending" != "$tried" ]; then
+    try_job "$pending"
+    tried=$pending
+  fi
 done
 """
 
@@ -106,8 +115,12 @@ def _read_ledger():
     return [line.split() for line in lines]
 
 
+def _can_succeed_here(tenant):
+    return tenant % len(HOSTS) == int(os.environ["HOST_NUMBER"])
+
+
 def _send_report(tenant):
-    if tenant % len(HOSTS) != int(os.environ["HOST_NUMBER"]):
+    if not _can_succeed_here(tenant):
         raise OtherHostsJob
     work(f"reports/{tenant}")
     record("succeed", f"reports/{tenant}")
@@ -122,14 +135,21 @@ def _run_python_host(source):
         "send_report": _send_report,
     }
     exec(source, program)
+
+    def try_job(tenant):
+        with suppress(OtherHostsJob, redlatch.AlreadyDone, redlatch.LockHeld, redlatch.Paused):
+            program["report"](tenant)
+
+    tried = None
     while not Path(f"stop-{os.environ['HOST']}").exists():
         try:
             program["ship"](42)
             pending = len(events("succeed"))
-            for tenant in pending, max(pending - 1, 0):
-                skips = redlatch.AlreadyDone, redlatch.LockHeld, redlatch.Paused
-                with suppress(OtherHostsJob, *skips):
-                    program["report"](tenant)
+            if pending > 0:
+                try_job(pending - 1)
+            if _can_succeed_here(pending) or pending != tried:
+                try_job(pending)
+                tried = pending
         except redlatch.LockError as error:
             record("error", type(error).__name__)
             time.sleep(WORK_SECONDS)

@@ -142,7 +142,7 @@ def test_each_store_has_its_own_row_of_fences(two_stores, postgres_url, fleet):
     _, new = two_stores
 
     def also_writing(programs, statement):
-        indented = statement.replace("\n", "\n    ")
+        indented = statement.replace("\n", "\n        ")
         source = f"""
 import psycopg
 connection = psycopg.connect({postgres_url!r}, autocommit=True)
@@ -153,7 +153,8 @@ def write_invoices():
 
 def ship(order_id):
     ship_only(order_id)
-    {indented}
+    for _ in range(4):  # long enough for another host to start waiting
+        {indented}
 """
         return dataclasses.replace(programs, python=programs.python + source)
 
