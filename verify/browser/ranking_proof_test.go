@@ -39,10 +39,17 @@ var commonSearches = []struct{ query, answer string }{
 	{"NOPERM", "operations/troubleshooting/#connection-refused-permission-denied-or-a-certificate-error"},
 	{"lock not released", "operations/troubleshooting/#a-lock-is-stuck-stale-or-not-released"},
 	{"duplicate cron job", "operations/troubleshooting/#a-job-ran-twice-duplicate-cron-jobs"},
-	{"job did not run", "operations/troubleshooting/#a-job-did-not-run"},
+	{"job did not run", "operations/troubleshooting/#a-job-did-not-run-a-missed-or-skipped-cron-job"},
 	{"lock expired", "operations/troubleshooting/#a-lock-expired-or-was-lost"},
 	{"clock skew", "guarantees/#clock-skew"},
 	{"aws elasticache", "stores/hosted/#aws-elasticache-azure-google-cloud-and-heroku"},
+
+	// The tasks of operators.
+	{"missed job", "operations/troubleshooting/#run-a-missed-job-again"},
+	{"slow lock", "operations/troubleshooting/#a-wait-is-slow-find-a-contended-lock"},
+	{"move to another store", "operations/moving/"},
+	{"rename lock", "operations/moving/#rename-a-lock-or-change-a-namespace"},
+	{"rotate password", "operations/configuration/#rotate-a-password-or-a-certificate"},
 
 	// The words of redis-py's users.
 	{"blocking_timeout", "reference/python/#redlatch.redis_py.Lock.acquire"},
