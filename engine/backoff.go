@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// These limit the range from which the pause after a conflict is drawn.
+	// These limit the range of the random pause after a conflict.
 	minBackoff = time.Millisecond
 	maxBackoff = 500 * time.Millisecond
 
@@ -20,12 +20,12 @@ const (
 
 // A backoff spreads the attempts of clients that conflict on a record.
 //
-// Of the attempts that overlap, only one succeeds. The pause is therefore drawn from a number of
-// attempts' durations, which doubles with each conflict until every rival has room for one. An update
+// Of the attempts that overlap, only one succeeds. The pause is therefore a random part of a number
+// of attempts' durations, which doubles with each conflict until every rival has room for one. An update
 // counts only the claims ahead of its own as rivals, so a holder and the first waiters retry soonest.
 type backoff struct {
-	rivals   int // in the record that the latest attempt read
-	attempts int // the length of the latest range
+	rivals int // in the record that the latest attempt read
+	span   int // the latest range of pauses, in attempts' durations
 }
 
 // countRivals records the outcomes of an attempt on q. holds is set if a request has a hold.
@@ -47,6 +47,6 @@ func (b *backoff) countRivals(q *lease.Queue, outs [][]driver.Outcome, holds boo
 
 // next returns the pause after an attempt that took the given time and had a conflict.
 func (b *backoff) next(attemptTime time.Duration) time.Duration {
-	b.attempts = min(max(2*b.attempts, 1), b.rivals)
-	return rand.N(min(minBackoff+time.Duration(b.attempts)*attemptTime, maxBackoff))
+	b.span = min(max(2*b.span, 1), b.rivals)
+	return rand.N(min(minBackoff+time.Duration(b.span)*attemptTime, maxBackoff))
 }

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -77,6 +78,30 @@ func TestCrowdThatArrivesTogetherJoinsWithFewWrites(t *testing.T) {
 		joins.Wait()
 		if writes, reads := d.writes.Load(), d.loads.Load(); writes > processes*5/4 || reads > processes*10 {
 			t.Errorf("%d joins took %d writes and %d reads", processes, writes, reads)
+		}
+	})
+}
+
+// The crowd writes several times during each attempt of the distant client, which cannot succeed by
+// backing off.
+func TestDistantClientIsServedSoonByABusySemaphore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near := newDatabase()
+		options := redlatch.Options{Slots: 30}
+		c := &crowd{processes: 24, callers: 1, options: options, hold: 300 * ms}
+		defer c.start(t, reservingDatabase{near})()
+		far := &database{memory: near.memory, roundTrip: 30 * ms, commit: near.commit, cores: near.cores, row: near.row}
+		locks := newLocker(t, reservingDatabase{far})
+		time.Sleep(time.Second)
+		const holds = 3
+		start := time.Now()
+		for range holds {
+			held, err := locks.Lock(t.Context(), name, options)
+			must(t, err)
+			must(t, held.Unlock())
+		}
+		if perHold := time.Since(start) / holds; perHold > 1200*ms {
+			t.Errorf("acquiring and releasing took %v", perHold)
 		}
 	})
 }
