@@ -103,6 +103,14 @@ func TestWaiterWithoutNotificationsPacesItsPolls(t *testing.T) {
 		if delay := w.delayAfter(next); delay > 5*time.Millisecond {
 			t.Errorf("the first waiter's first interval is %v", delay)
 		}
+		longHold, sealed := next, next
+		longHold.sinceGrant = 2 * time.Second
+		sealed.Seal.For = time.Minute
+		for _, res := range []result{longHold, sealed} {
+			if delay := s.newWaiter("n", lease.NewID()).delayAfter(res); delay != defaultPoll {
+				t.Errorf("the first interval of a new wait behind %+v is %v", res, delay)
+			}
+		}
 		time.Sleep(2 * time.Second)
 		if delay := w.delayAfter(next); delay != defaultPoll {
 			t.Errorf("during a long hold, the interval is %v", delay)

@@ -13,8 +13,8 @@ const (
 	// the interval of the first waiter.
 	pollStep = 2 * time.Millisecond
 
-	// pollsPerWait limits the delay from polling to this fraction of the time spent waiting.
-	pollsPerWait = 8
+	// stallDivisor limits the delay from polling to a fraction of the time for which the queue has stalled.
+	stallDivisor = 8
 )
 
 // A Pacer chooses the intervals between the polls of a waiter that receives no notifications.
@@ -51,8 +51,12 @@ func (p *Pacer) Next(claimsAhead, waitersAhead int) time.Duration {
 		p.moved = now
 	}
 	untilFirst := time.Duration(waitersAhead) * max(p.perClaim*2/5, pollStep)
-	whileStalled := now.Sub(p.moved) / pollsPerWait
-	return min(max(pollStep+untilFirst, whileStalled), p.longest)
+	return max(min(pollStep+untilFirst, p.longest), p.WhileStalled(now.Sub(p.moved)))
+}
+
+// WhileStalled returns the time between polls of a queue that has not advanced for the given time.
+func (p *Pacer) WhileStalled(stalled time.Duration) time.Duration {
+	return min(stalled/stallDivisor, p.longest)
 }
 
 // WaitersAhead returns how many of the claims ahead of st are not granted in q.
