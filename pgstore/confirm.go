@@ -1,14 +1,10 @@
 package pgstore
 
-import (
-	"context"
-	"fmt"
-)
+import "context"
 
 // confirmingRead returns a rowReader that also confirms a grant to the claim id, if that is the first
 // in the queue. The grant then needs no write, which would race with the last holder's next request.
 func (t target) confirmingRead(id string) rowReader {
-	queuePrefix := fmt.Sprintf(`{"form":%d,"claims":[{"id":%s`, form, encode(id))
 	decode := func(scan scan) (row, error) {
 		var confirmed bool
 		r, err := scanRow(false)(func(dest ...any) error { return scan(append([]any{&confirmed}, dest...)...) })
@@ -16,6 +12,6 @@ func (t target) confirmingRead(id string) rowReader {
 		return r, err
 	}
 	return func(ctx context.Context, q querier) (row, error) {
-		return collectOne(ctx, q, decode, t.table.confirm, t.name, queuePrefix)
+		return collectOne(ctx, q, decode, t.table.confirm, t.name, queuePrefix(id))
 	}
 }

@@ -326,7 +326,7 @@ func TestTerminatedUpdateIsRetried(t *testing.T) {
 	h := testHold{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
 	attempts := 0
 	var st lease.Standing
-	_, err := s.update(t.Context(), target{s.db, s.table.Load(), h.name}, "", []operation{func(r *record) (_ lease.Standing, err error) {
+	_, err := s.update(t.Context(), target{s.db, s.table.Load(), h.name}, shortcut{}, []operation{func(r *record) (_ lease.Standing, err error) {
 		if attempts++; attempts <= optimisticAttempts+1 {
 			renew(t, s, h) // causes a conflict or, once the row is locked, blocks until the update is terminated
 		}

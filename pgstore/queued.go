@@ -10,7 +10,10 @@ type queuedClaim struct {
 	name, id string
 	joined   result // the response to the join
 
+	isExclusive  bool
 	eventsBefore uint64 // Store.events before the join
+
+	wasGranted atomic.Bool // Wait has returned a grant
 }
 
 // isCurrent reports whether the Store has learned of no change since it sent the claim's join. The

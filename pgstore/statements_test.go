@@ -13,6 +13,7 @@ func TestUpdatesDoNotScanTheTable(t *testing.T) {
 	s := statementsFor(tableName, true)
 	for statement, args := range map[string][]any{
 		s.read: {"[]"}, s.write: {"[]", "[]"}, s.writeUnguarded: {"[]", "[]"}, s.joinAll: {"[]", 0}, s.leaveAll: {"[]"},
+		s.pass: {"1", "{", 0, ""},
 	} {
 		var plan string
 		if err := pool.QueryRow(t.Context(), "EXPLAIN (FORMAT YAML) "+statement, args...).Scan(&plan); err != nil {

@@ -1,0 +1,63 @@
+package pgstore
+
+import (
+	"context"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/waitlist"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// passResult is the result of pass.sql.
+type passResult struct {
+	released uint64 // the holder's ticket, or 0 if the statement declined
+	next     string // the ID of the new holder
+	row      row    // if the statement declined
+}
+
+func scanPassResult(scan scan) (res passResult, err error) {
+	res.row, err = scanRow(false)(func(dest ...any) error {
+		return scan(append([]any{&res.released, &res.next}, dest...)...)
+	})
+	return res, err
+}
+
+// mayPass reports whether a release of the claim should try pass.sql. A lock that was granted after a
+// wait is likely to have another waiter. Other releases use statements that they can share.
+func (s *Store) mayPass(id string) bool {
+	c := s.queued.find(id)
+	return c != nil && c.isExclusive && c.wasGranted.Load()
+}
+
+// attemptToPass is an optimistic attempt at a release, whose read passes the lock to the first waiter if
+// it can.
+func (u *rowUpdate) attemptToPass(ctx context.Context, q querier) error {
+	s, sent := u.store, elapsed.Now()
+	res, err := collectOne(ctx, q, scanPassResult, u.table.pass, u.name, queuePrefix(u.releaser), u.rowQueue(), s.inbox)
+	if err != nil {
+		u.mayHavePassed = true // mutant: pass-repeated
+		return err
+	}
+	if res.released == 0 {
+		if err := u.prepareFrom(res.row, sent, false); err != nil {
+			return err
+		}
+		return u.write(ctx, q, true)
+	}
+	var released result
+	released.Standing = waitlist.Dated(lease.Standing{State: lease.Held, Ticket: res.released}, sent)
+	u.draft = draft{results: []result{released}}
+	s.wake(res.next)
+	return nil
+}
+
+// finishPass completes an update that has called attemptToPass.
+func (u *rowUpdate) finishPass() []result {
+	if u.draft.record != nil {
+		u.store.committed(u.draft.record)
+	}
+	if res := &u.draft.results[0]; res.State == lease.Gone && u.mayHavePassed {
+		res.Holder = nil // see leaveOp
+	}
+	return u.draft.results
+}

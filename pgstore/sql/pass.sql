@@ -1,0 +1,41 @@
+-- Passes name $1 from its exclusive holder to an exclusive first waiter. $2 is the start of a queue whose
+-- first claim is the holder's. It returns the holder's ticket and the waiter's ID. In any other case it
+-- returns 0, '' and the row. See decisions/0025.
+--
+-- It waits for the row as a holder does in lock.sql, in the queue $3, and then skips a guarded row. It
+-- notifies the waiter unless the channel is $4, which is the caller's own.
+WITH wanted AS (
+    SELECT set_config('lock_timeout', '0', true) FROM {table} WHERE name = $1 AND {passable}
+), row_queue AS (
+    SELECT {enqueue}($3::bigint) FROM wanted -- mutant: pass-priority
+), locked AS (
+    SELECT name, at, last, queue FROM {table}
+    WHERE name = $1 AND EXISTS (SELECT FROM row_queue)
+    AND {passable} -- mutant: pass-newest
+    AND {durable}
+    FOR NO KEY UPDATE
+), parts AS (
+    SELECT last, {now} - (at + 1) AS now, -- relative to the new value of at, like the claims' times
+        (split_part(split_part(queue, '}', 1), '[', 2) || '}')::json AS holder,
+        (substr(split_part(queue, '}', 2), 2) || '}')::json AS waiter,
+        substr(queue, strpos(queue, '},{') + 2) AS rest
+    FROM locked, LATERAL (
+        SELECT FROM {table} AS l WHERE l.name = locked.name FOR UPDATE SKIP LOCKED -- mutant: pass-guard
+    ) AS unguarded
+), passed AS (
+    UPDATE {table} AS l
+    SET at = l.at + 1, until = l.until + 1,
+        queue = '{"form":{form},"claims":[' || overlay(rest PLACING '"granted":' || now || ',' FROM strpos(rest, '"expires":') FOR 0)
+    FROM parts
+    WHERE l.name = $1 AND now >= 0 AND holder -> 'granted' IS NOT NULL
+    AND (holder ->> 'expires')::bigint > now -- mutant: pass-expired-holder
+    AND (waiter ->> 'expires')::bigint > now -- mutant: pass-expired-waiter
+    RETURNING parts.last - coalesce((holder ->> 'below')::bigint, 0) AS released, waiter ->> 'id' AS id,
+        waiter ->> 'inbox' AS inbox
+), notified AS (
+    SELECT count(pg_notify(inbox, id)) AS messages FROM passed WHERE inbox <> $4
+)
+SELECT coalesce(passed.released, 0), coalesce(passed.id, ''),
+    $1::text, coalesce(l.at, 0), coalesce(l.last, 0), coalesce(l.queue, ''), coalesce(l.xmin::text, ''), {server}
+FROM notified LEFT JOIN passed ON true LEFT JOIN {table} AS l ON l.name = $1 AND passed.id IS NULL
+WHERE messages >= 0
