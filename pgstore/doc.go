@@ -4,14 +4,15 @@
 // and writes the row if it is unchanged. Concurrent calls for one name share an update. Acquiring a
 // free lock takes one statement, and so does releasing it. Calls for different names share those
 // statements when they would otherwise wait for the pool. A tracer then sees one caller's context.
+// One statement also passes a contended exclusive lock to its first waiter.
 //
 // Leases expire by the database's clock. Tickets follow that clock in microseconds, so fences keep
 // increasing after a failover or a move from another store.
 //
 // # Durability
 //
-// A call reports a lock as held only after its own write to the row has committed, on disk and on
-// any synchronous standbys, even if synchronous_commit is off. A read is not enough:
+// A call reports a lock as held only after the grant has committed, on disk and on any synchronous
+// standbys, even if synchronous_commit is off. A read is not enough:
 //
 //	A releases the lock, which grants it to B; the commit waits for an unreachable standby
 //	A times out and cancels; the commit becomes visible on the primary only
@@ -19,7 +20,8 @@
 //	the standby is promoted and grants the lock to C
 //
 // So B writes the row before it accepts the grant, or locks it, which is logged like a write. A renewal
-// writes even if it extends nothing.
+// writes even if it extends nothing. Without synchronous standbys, A's commit waits only for the disk,
+// and B accepts the grant from that commit's notification.
 //
 // # Connections
 //

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgxpool"
+
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
@@ -53,6 +55,36 @@ func TestReadsRetrySerializationFailures(t *testing.T) {
 	}
 }
 
+// cancelCommits runs f and cancels its commits once they have been stuck for slowCommit.
+func cancelCommits(t *testing.T, admin *pgxpool.Pool, f func() error) (canceled int, err error) {
+	t.Helper()
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	servertest.Eventually(t, servertest.Patience, "the call to return", func() bool {
+		canceled += count(t, admin, `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
+			WHERE state = 'active' AND wait_event = 'SyncRep' AND clock_timestamp() - query_start > $1`, slowCommit*11/10)
+		return len(done) > 0
+	})
+	return canceled, <-done
+}
+
+// requireUnreachableStandby makes the server's commits wait for a standby that does not exist. It returns
+// a pool for cancelCommits. The table must have a row.
+func requireUnreachableStandby(t *testing.T, server *servertest.PostgresServer) *pgxpool.Pool {
+	t.Helper()
+	server.Query("ALTER SYSTEM SET synchronous_standby_names = 'unreachable'")
+	server.Query("SELECT pg_reload_conf()")
+	admin := newPool(t, server.URL())
+	servertest.Eventually(t, servertest.Patience, "commits to wait for the standby", func() bool {
+		canceled, _ := cancelCommits(t, admin, func() error {
+			_, err := admin.Exec(t.Context(), "UPDATE redlatch_locks SET at = at")
+			return err
+		})
+		return canceled > 0
+	})
+	return admin
+}
+
 // Every call that reports a hold must wait for the standby, and must not report the hold if that
 // wait is canceled.
 func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
@@ -87,31 +119,11 @@ func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
 		},
 	}
 	h := acquire(t, newStore(t, address, Options{}), "n")
-	server.Query("ALTER SYSTEM SET synchronous_standby_names = 'unreachable'")
-	server.Query("SELECT pg_reload_conf()")
-	admin := newPool(t, server.URL())
-	// cancelCommits runs f and cancels its commits once they have been stuck for slowCommit.
-	cancelCommits := func(f func() error) (canceled int, err error) {
-		done := make(chan error, 1)
-		go func() { done <- f() }()
-		servertest.Eventually(t, servertest.Patience, "the call to return", func() bool {
-			canceled += count(t, admin, `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
-				WHERE state = 'active' AND wait_event = 'SyncRep' AND clock_timestamp() - query_start > $1`, slowCommit*11/10)
-			return len(done) > 0
-		})
-		return canceled, <-done
-	}
-	servertest.Eventually(t, servertest.Patience, "commits to wait for the standby", func() bool {
-		canceled, _ := cancelCommits(func() error {
-			_, err := admin.Exec(t.Context(), "UPDATE redlatch_locks SET at = at")
-			return err
-		})
-		return canceled > 0
-	})
+	admin := requireUnreachableStandby(t, server)
 	for mode, o := range connectionModes {
 		s := newStore(t, address, o)
 		for name, call := range calls {
-			if _, err := cancelCommits(func() error { return call(t.Context(), s, h) }); err == nil {
+			if _, err := cancelCommits(t, admin, func() error { return call(t.Context(), s, h) }); err == nil {
 				t.Errorf("%s: %s succeeded without the standby", mode, name)
 			}
 		}

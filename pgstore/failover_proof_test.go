@@ -78,3 +78,25 @@ func acquireUntilKilled(t *testing.T, server *servertest.PostgresServer) (holds 
 	work.Wait()
 	return holds
 }
+
+// An asynchronous standby is promoted without the release, whose announcement arrives late.
+func TestAnnouncementIsNotTrustedAfterAFailover(t *testing.T) {
+	primary := servertest.Postgres(t)
+	standby := primary.Replica()
+	address := strings.Replace(primary.URL(), primary.Addr(), primary.Addr()+","+standby.Addr(), 1) + "&target_session_attrs=read-write"
+	h := newHandoff(t, address, acquireAfterWait)
+	joinedAt := primary.Query("SELECT pg_current_wal_lsn()")
+	servertest.Eventually(t, servertest.Patience, "the standby to receive the join", func() bool {
+		return standby.Query("SELECT pg_last_wal_replay_lsn() >= '"+joinedAt+"'") == "t"
+	})
+	standby.Promote()
+	payloads := h.release()
+	primary.Kill()
+	servertest.Eventually(t, servertest.Patience, "the waiter to reach the new primary", func() bool {
+		_, err := h.waiter.Inspect(t.Context(), h.hold.name)
+		hasLostListener := h.waiter.listener.err.Load() != h.waiter.queued.find(h.claim.ID).listenerStatus
+		return err == nil && hasLostListener
+	})
+	h.deliver(payloads...)
+	h.mustRead(lease.Waiting)
+}

@@ -12,7 +12,7 @@ WITH wanted AS (
     SELECT name, at, last, queue FROM {table}
     WHERE name = $1 AND EXISTS (SELECT FROM row_queue)
     AND {passable} -- mutant: pass-newest
-    AND {durable}
+    AND {durable} -- mutant: pass-durable
     FOR NO KEY UPDATE
 ), parts AS (
     SELECT last, {now} - (at + 1) AS now, -- relative to the new value of at, like the claims' times
@@ -31,9 +31,12 @@ WITH wanted AS (
     AND (holder ->> 'expires')::bigint > now -- mutant: pass-expired-holder
     AND (waiter ->> 'expires')::bigint > now -- mutant: pass-expired-waiter
     RETURNING parts.last - coalesce((holder ->> 'below')::bigint, 0) AS released, waiter ->> 'id' AS id,
-        waiter ->> 'inbox' AS inbox
+        parts.last - coalesce((waiter ->> 'below')::bigint, 0) AS ticket, waiter ->> 'inbox' AS inbox
 ), notified AS (
-    SELECT count(pg_notify(inbox, id)) AS messages FROM passed WHERE inbox <> $4
+    SELECT count(pg_notify(inbox, payload)) AS messages
+    FROM passed, unnest(ARRAY[id || ':' || ticket, id]) AS payload -- the announcement, and the plain notification
+    WHERE inbox <> $4
+    AND (payload = id OR NOT {synchronous}) -- mutant: pass-synchronous
 )
 SELECT coalesce(passed.released, 0), coalesce(passed.id, ''),
     $1::text, coalesce(l.at, 0), coalesce(l.last, 0), coalesce(l.queue, ''), coalesce(l.xmin::text, ''), {server}

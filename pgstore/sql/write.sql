@@ -12,7 +12,7 @@ WITH unchanged AS (
         AND l.xmin::text = c.writer
         {strength} SKIP LOCKED
     ) AS locked
-    WHERE {durable}
+    WHERE {durable} -- mutant: announce-durable
 ), written AS (
     INSERT INTO {table} (name, at, last, until, alone, queue)
     SELECT name, at, last, until, alone, queue FROM unchanged
@@ -22,5 +22,6 @@ WITH unchanged AS (
 ), notified AS (
     SELECT count(pg_notify(m.value ->> 'channel', m.value ->> 'payload')) AS messages
     FROM json_array_elements($2::text::json) AS m WHERE m.value ->> 'name' = ANY (ARRAY(SELECT name FROM written))
+    AND NOT (m.value -> 'announces' IS NOT NULL AND {synchronous}) -- mutant: announce-synchronous
 )
 SELECT written.name FROM written, notified WHERE messages >= 0

@@ -47,4 +47,69 @@ var handoffMutants = []Mutant{
 		Mark: "pass-repeated", Old: "true", New: "false",
 		Dir: "pgstore", Run: "TestRetriedPassIsNotALoss",
 	},
+	{
+		Name: "a lock is passed before the commit is on disk",
+		Mark: "pass-durable", Old: "{durable}", New: "true",
+		Dir: "pgstore", Run: "TestAnnouncedGrantSurvivesACrash",
+	},
+	{
+		Name: "a write announces a grant before it is on disk",
+		Mark: "announce-durable", Old: "{durable}", New: "true",
+		Dir: "pgstore", Run: "TestAnnouncedGrantSurvivesACrash",
+	},
+	{
+		Name: "a passed lock is announced despite a synchronous standby",
+		Mark: "pass-synchronous", Old: "{synchronous}", New: "false",
+		Dir: "pgstore", Run: "TestGrantIsNotAnnouncedWithASynchronous",
+	},
+	{
+		Name: "a write announces a grant despite a synchronous standby",
+		Mark: "announce-synchronous", Old: "{synchronous}", New: "false",
+		Dir: "pgstore", Run: "TestGrantIsNotAnnouncedWithASynchronous",
+	},
+	{
+		Name: "a write announces a claim that still waits",
+		Mark: "announce-held", Old: "now.held", New: "true",
+		Dir: "pgstore", Run: "TestOnlyAGrantIsAnnounced",
+	},
+	{
+		Name: "an announcement counts after its claim's ID was disclosed",
+		Mark: "announce-first", Old: "!a.isDecided", New: "!a.isDecided || ticket != 0",
+		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/forged",
+	},
+	{
+		Name: "an announcement grants any ticket",
+		Mark: "announce-ticket", Old: "== ticket", New: "!= 0",
+		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/forgotten",
+	},
+	{
+		Name: "an announcement counts after notifications were lost",
+		Mark: "announce-listening", Old: " || s.listener.err.Load() != c.listenerStatus", New: "",
+		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/lost",
+	},
+	{
+		Name: "a late announcement counts",
+		Mark: "announce-age", Old: "c.ttl/announcedAgeDivisor", New: "c.ttl",
+		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/late",
+	},
+	{
+		Name: "an announced grant is trusted from its arrival",
+		Mark: "announce-date", Old: "joined.Asked", New: "elapsed.Now()",
+		Dir: "pgstore", Run: "TestAnnouncedGrantIsDated",
+	},
+	{
+		Name: "an announcement counts after its claim has joined again",
+		Mark: "announce-rejoin", Old: "c.ID", New: "\"\"",
+		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/joined_again",
+	},
+	{
+		Name: "an announcement counts after its claim has left",
+		Mark: "announce-leave", Old: "(id)", New: "(\"\")",
+		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/left",
+	},
+	{
+		Name: "an announcement counts after a break",
+		Mark: "announce-break", Old: "b.ID", New: "\"\"",
+		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/break",
+	},
 }
