@@ -83,7 +83,7 @@ func TestDelayedWriteFailsWhenTimeRecurs(t *testing.T) {
 	first := acquire(t, s, "n")
 	leave(t, s, "n", first.claim, lease.Held)
 	table := s.table.Load()
-	rows, err := s.readRows(t.Context(), table, table.read, encode([]string{"n"}))
+	rows, err := s.readRows(t.Context(), table, table.read.many, encode([]string{"n"}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -123,7 +123,7 @@ func TestRetriedReleaseIsNotALoss(t *testing.T) {
 			}
 			release, next := table.leave, claim(long)
 			if hasWaiter {
-				release = table.writeUnguarded
+				release = table.writeUnguarded.one
 			}
 			var dropResponse atomic.Bool
 			s.db = &hookedDB{s.db, func(statement string) error {
@@ -164,7 +164,7 @@ func TestBusyJoinReportsPossibleCopies(t *testing.T) {
 		}
 		return nil
 	}}
-	for _, lost := range []*string{&table.join, &table.read, nil} {
+	for _, lost := range []*string{&table.join, &table.read.one, nil} {
 		drop.Store(lost)
 		st, err := s.Join(t.Context(), "n", lease.Claim{ID: lease.NewID(), TTL: time.Minute, NoWait: true})
 		if err != nil || st.State != lease.Busy || st.Once != (lost == nil) {

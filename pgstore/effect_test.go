@@ -61,7 +61,7 @@ func TestFailedJoinReportsWhetherItHadNoEffect(t *testing.T) {
 				if len(writes) == 0 {
 					return io.EOF
 				}
-				if statement == table.read {
+				if statement == table.read.one {
 					return run()
 				}
 				write := writes[0]
@@ -113,7 +113,7 @@ func TestJoinThatReportsNoEffectLeavesItsUpdate(t *testing.T) {
 	}
 	reading, proceed := make(chan struct{}), make(chan struct{})
 	s.db = &scriptedDB{s.db, func(statement string, run func() error) error {
-		if statement == table.read {
+		if statement == table.read.one {
 			reading <- struct{}{}
 			<-proceed
 		}

@@ -164,7 +164,7 @@ func TestEndedJoinSendsNoCancelRequestAndLeavesNoClaim(t *testing.T) {
 		{"lookup", locateSQL, 0, clientKinds},
 		{"ping", "-- ping", 0, []string{"pooled", "sql"}},
 		{"grant", other.table.Load().join, 0, clientKinds},
-		{"write", other.table.Load().write, 1, clientKinds},
+		{"write", other.table.Load().write.one, 1, clientKinds},
 	} {
 		t.Run(tc.step, func(t *testing.T) {
 			forEachClient(t, address, tc.kinds, func(t *testing.T, s *observedStore, name string) error {

@@ -102,7 +102,7 @@ func (s *Store) inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if !t.exists {
 		return lease.Queue{Now: time.UnixMicro(t.server.clock)}, nil
 	}
-	kind := readKind{db: s.db, statement: t.inspect, allowReadOnly: t.server.readOnly} // see readRows
+	kind := readKind{db: s.db, statements: t.inspect, allowReadOnly: t.server.readOnly} // see readRows
 	var found row
 	err = s.retry(ctx, s.db, func(q querier, inTx bool) (err error) {
 		if inTx {

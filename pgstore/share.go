@@ -13,13 +13,13 @@ import (
 // A readKind identifies the reads that can share a statement.
 type readKind struct {
 	db            database
-	statement     string // a form of read.sql
-	allowReadOnly bool   // see checkPrimary
+	statements    statementPair // a form of read.sql
+	allowReadOnly bool          // see checkPrimary
 }
 
 // readOne reads a row with a statement of its own.
 func (k readKind) readOne(ctx context.Context, q querier, name string) (row, error) {
-	return collectOne(ctx, q, scanRow(k.allowReadOnly), k.statement, encode([]string{name}))
+	return collectOne(ctx, q, scanRow(k.allowReadOnly), k.statements.one, name)
 }
 
 // readShared reads a row with a statement that is sent after the call has begun.
@@ -29,7 +29,7 @@ func (s *Store) readShared(ctx context.Context, k readKind, name string) (row, e
 
 func readTogether(ctx context.Context, k readKind, names []string) []batch.Result[row] {
 	results := make([]batch.Result[row], len(names))
-	rows, err := collect(ctx, k.db, scanRow(k.allowReadOnly), k.statement, encode(names))
+	rows, err := collect(ctx, k.db, scanRow(k.allowReadOnly), k.statements.many, encode(names))
 	if isRejected(err) {
 		return results // one name may be the cause, so each continues alone
 	}
@@ -45,14 +45,22 @@ func readTogether(ctx context.Context, k readKind, names []string) []batch.Resul
 
 // A writeKind identifies the writes that can share a statement.
 type writeKind struct {
-	db        database
-	statement string // a form of write.sql
+	db         database
+	statements statementPair // a form of write.sql
 }
 
 // A rowWrite replaces an existing row, and sends its notifications if it succeeds.
 type rowWrite struct {
 	change        change
 	notifications []notification
+}
+
+// writeOne writes a row with a statement of its own, and reports whether the row was unchanged.
+func (k writeKind) writeOne(ctx context.Context, q querier, w rowWrite) (written bool, err error) {
+	c, notifications := w.change, append([]notification{}, w.notifications...) // not nil, which JSON encodes as null
+	rows, err := collect(ctx, q, column[int64], k.statements.one,
+		c.Name, c.Was, c.Writer, c.At, int64(c.Last), c.Until, c.Alone, c.Queue, encode(notifications))
+	return len(rows) > 0, err
 }
 
 // writeRows runs a form of write.sql, and returns the names of the rows that it has written.
@@ -66,7 +74,7 @@ func writeRows(ctx context.Context, q querier, statement string, writes ...rowWr
 
 func writeTogether(ctx context.Context, k writeKind, writes []rowWrite) []batch.Result[bool] {
 	results := make([]batch.Result[bool], len(writes))
-	written, err := writeRows(ctx, k.db, k.statement, writes...)
+	written, err := writeRows(ctx, k.db, k.statements.many, writes...)
 	if isRejected(err) {
 		return results // one row may be the cause, so each continues alone
 	}

@@ -143,7 +143,7 @@ func TestSharedWriteReportsAndNotifiesOnlyItsWrittenRows(t *testing.T) {
 	acquireAll(t, s, names)
 	var writes []rowWrite
 	for _, name := range names {
-		row, err := readKind{statement: s.table.Load().read}.readOne(t.Context(), s.db, name)
+		row, err := readKind{statements: s.table.Load().read}.readOne(t.Context(), s.db, name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestSharedWriteReportsAndNotifiesOnlyItsWrittenRows(t *testing.T) {
 		writes = append(writes, rowWrite{change: c, notifications: []notification{{Name: name, Channel: s.inbox, Payload: name}}})
 	}
 	execute(t, address, "UPDATE redlatch_locks SET at = at + 1 WHERE name = 'changed'")
-	results := writeTogether(t.Context(), writeKind{db: s.db, statement: s.table.Load().write}, writes)
+	results := writeTogether(t.Context(), writeKind{db: s.db, statements: s.table.Load().write}, writes)
 	if results[0] != (batch.Result[bool]{Done: true}) || results[1] != (batch.Result[bool]{Done: true, Value: true}) {
 		t.Errorf("the results are %+v, want a conflict and a write", results)
 	}

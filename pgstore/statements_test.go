@@ -12,8 +12,8 @@ func TestUpdatesDoNotScanTheTable(t *testing.T) {
 	pool := newPool(t, address)
 	s := statementsFor(tableName, true)
 	for statement, args := range map[string][]any{
-		s.read: {"[]"}, s.write: {"[]", "[]"}, s.writeUnguarded: {"[]", "[]"}, s.joinAll: {"[]", 0}, s.leaveAll: {"[]"},
-		s.pass: {"1", "{", 0, ""},
+		s.read.many: {"[]"}, s.write.many: {"[]", "[]"}, s.writeUnguarded.many: {"[]", "[]"}, s.joinAll: {"[]", 0}, s.leaveAll: {"[]"},
+		s.pass: {"1", "{", 0, ""}, s.read.one: {"1"}, s.write.one: {"1", 1, "1", 1, 1, 1, "", "", "[]"},
 	} {
 		var plan string
 		if err := pool.QueryRow(t.Context(), "EXPLAIN (FORMAT YAML) "+statement, args...).Scan(&plan); err != nil {

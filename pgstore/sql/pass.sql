@@ -4,14 +4,15 @@
 --
 -- It waits for the row as a holder does in lock.sql, in the queue $3, and then skips a guarded row. It
 -- notifies the waiter unless the channel is $4, which is the caller's own.
-WITH wanted AS (
-    SELECT set_config('lock_timeout', '0', true) FROM {table} WHERE name = $1 AND {passable}
-), row_queue AS (
-    SELECT {enqueue}($3::bigint) FROM wanted -- mutant: pass-priority
+WITH row_queue AS (
+    SELECT {enqueue}($3::bigint) WHERE set_config('lock_timeout', '0', true) <> '' -- mutant: pass-priority
 ), locked AS (
     SELECT name, at, last, queue FROM {table}
     WHERE name = $1 AND EXISTS (SELECT FROM row_queue)
-    AND {passable} -- mutant: pass-newest
+    AND left(queue, length($2)) = $2 -- mutant: pass-holder
+    AND strpos(queue, '},{') > 0
+    AND strpos(queue, '"mode":') = 0 -- mutant: pass-mode
+    AND strpos(queue, '"seal":') = 0 -- mutant: pass-seal
     AND {durable} -- mutant: pass-durable
     FOR NO KEY UPDATE
 ), parts AS (
@@ -31,14 +32,11 @@ WITH wanted AS (
     AND (holder ->> 'expires')::bigint > now -- mutant: pass-expired-holder
     AND (waiter ->> 'expires')::bigint > now -- mutant: pass-expired-waiter
     RETURNING parts.last - coalesce((holder ->> 'below')::bigint, 0) AS released, waiter ->> 'id' AS id,
-        parts.last - coalesce((waiter ->> 'below')::bigint, 0) AS ticket, waiter ->> 'inbox' AS inbox
-), notified AS (
-    SELECT count(pg_notify(inbox, payload)) AS messages
-    FROM passed, unnest(ARRAY[id || ':' || ticket, id]) AS payload -- the announcement, and the plain notification
-    WHERE inbox <> $4
-    AND (payload = id OR NOT {synchronous}) -- mutant: pass-synchronous
+        CASE WHEN waiter ->> 'inbox' <> $4 AND NOT {synchronous} THEN -- mutant: pass-synchronous
+            pg_notify(waiter ->> 'inbox', concat(waiter ->> 'id', ':', parts.last - coalesce((waiter ->> 'below')::bigint, 0)))::text
+        END AS announced,
+        CASE WHEN waiter ->> 'inbox' <> $4 THEN pg_notify(waiter ->> 'inbox', waiter ->> 'id')::text END AS notified
 )
 SELECT coalesce(passed.released, 0), coalesce(passed.id, ''),
     $1::text, coalesce(l.at, 0), coalesce(l.last, 0), coalesce(l.queue, ''), coalesce(l.xmin::text, ''), {server}
-FROM notified LEFT JOIN passed ON true LEFT JOIN {table} AS l ON l.name = $1 AND passed.id IS NULL
-WHERE messages >= 0
+FROM (SELECT) AS always LEFT JOIN passed ON true LEFT JOIN {table} AS l ON l.name = $1 AND passed.id IS NULL

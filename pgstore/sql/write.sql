@@ -12,7 +12,7 @@ WITH unchanged AS (
         AND l.xmin::text = c.writer
         {strength} SKIP LOCKED
     ) AS locked
-    WHERE {durable} -- mutant: announce-durable
+    WHERE {durable}
 ), written AS (
     INSERT INTO {table} (name, at, last, until, alone, queue)
     SELECT name, at, last, until, alone, queue FROM unchanged
@@ -20,8 +20,7 @@ WITH unchanged AS (
     SET at = excluded.at, last = excluded.last, until = excluded.until, alone = excluded.alone, queue = excluded.queue
     RETURNING name
 ), notified AS (
-    SELECT count(pg_notify(m.value ->> 'channel', m.value ->> 'payload')) AS messages
+    SELECT {notify} AS messages
     FROM json_array_elements($2::text::json) AS m WHERE m.value ->> 'name' = ANY (ARRAY(SELECT name FROM written))
-    AND NOT (m.value -> 'announces' IS NOT NULL AND {synchronous}) -- mutant: announce-synchronous
 )
 SELECT written.name FROM written, notified WHERE messages >= 0

@@ -9,7 +9,7 @@ var handoffMutants = []Mutant{
 	},
 	{
 		Name: "a release that has waited for the row removes another holder",
-		Mark: "pass-newest", Old: "{passable}", New: "true",
+		Mark: "pass-holder", Old: "left(queue, length($2)) = $2", New: "length($2) > 0",
 		Dir: "pgstore", Run: "TestPassDecidesOnTheNewestRow",
 	},
 	{
@@ -64,7 +64,7 @@ var handoffMutants = []Mutant{
 	},
 	{
 		Name: "a write announces a grant despite a synchronous standby",
-		Mark: "announce-synchronous", Old: "{synchronous}", New: "false",
+		Mark: "announce-synchronous", Old: "synchronousSQL", New: "`false`",
 		Dir: "pgstore", Run: "TestGrantIsNotAnnouncedWithASynchronous",
 	},
 	{
