@@ -75,7 +75,7 @@ try_job() {{
 }}
 
 tried=none
-until [ -e "stop-$HOST" ]; do
+while [ ! -e "stop-$HOST" ] && kill -0 "$TEST_PID"; do
   sh -c "$LOCK_COMMAND" || echo "$HOST error $?" >>ledger
   pending=$(grep -c succeed ledger)
   if [ "$pending" -gt 0 ]; then
@@ -140,8 +140,10 @@ def _run_python_host(source):
         with suppress(OtherHostsJob, redlatch.AlreadyDone, redlatch.LockHeld, redlatch.Paused):
             program["report"](tenant)
 
+    stop_file = Path(f"stop-{os.environ['HOST']}")
+    test_pid = int(os.environ["TEST_PID"])
     tried = None
-    while not Path(f"stop-{os.environ['HOST']}").exists():
+    while not stop_file.exists() and os.getppid() == test_pid:
         try:
             program["ship"](42)
             pending = len(events("succeed"))
@@ -223,6 +225,7 @@ class Fleet:
         environment = {
             **os.environ,
             **variables,
+            "TEST_PID": str(os.getpid()),  # a host stops if the test is killed
             "HOST": host,
             "HOST_NUMBER": str(HOSTS.index(host)),
             "LOCK_COMMAND": programs.lock_command,
