@@ -4,6 +4,7 @@ Each job creates a file, and works until the test removes it. The files therefor
 the holders.
 """
 
+import json
 import os
 import signal
 import subprocess
@@ -16,7 +17,7 @@ import pytest
 
 import golang
 import pages
-from support import until
+from support import command, until
 
 pytestmark = pytest.mark.proof
 
@@ -56,19 +57,20 @@ class Fleet:
 
     def start(self, release: str, limit: int, *, weighted: bool = True, plain: int = 0) -> None:
         """Start a release that takes a plain semaphore of that size, the recipe's, or both."""
-        locks, command = [], "./encode.sh"
+        locks, job = [], "./encode.sh"
         if weighted:
             locks.append(f'tenant_slot("acme", {limit})')
             printed = pages.example("docs/command/README.md", "--weight", "sh").strip()
-            command = printed.replace(" encode ", " tenants/acme ")
+            job = printed.replace(" encode ", " tenants/acme ")
         if plain:
             locks.insert(0, f'redlatch.lock("plain", slots={plain})')
-            command = f"redlatch run --slots {plain} -w 1h plain -- {command}"
+            job = f"redlatch run --slots {plain} -w 1h plain -- {job}"
         callers = limit // 2 + 1
         worker = pages.example("docs/python/features.md", "tenant_slot")
         worker += WORKER.format(locks=", ".join(locks), callers=callers)
-        loop = ["sh", "-ec", f"until [ -e stop-$RELEASE ]; do {command}; done"]
+        loop = ["sh", "-ec", f"until [ -e stop-$RELEASE ]; do {job}; done"]
         environment = {**os.environ, "RELEASE": release, "LIMIT": str(limit)}
+        environment["REDLATCH_OWNER"] = release
         self._processes[release] = []
         for args in [[sys.executable, "-c", worker]] + [loop] * callers:
             process = subprocess.Popen(args, env=environment, start_new_session=True)
@@ -91,6 +93,10 @@ class Fleet:
 
     def replace(self, old: str, new: str, limits: tuple[int, int]) -> None:
         """Let two releases work together, and then stop the old one."""
+        until(lambda: f'"owner":"{new}"' in command("ls", "--json"))
+        locks = json.loads(command("ls", "--json", "tenants/"))["locks"]
+        assert sum(len(lock["holders"]) for lock in locks) <= max(limits)
+
         finished: list[str] = []
 
         def work_until(is_done: Callable[[], bool]) -> None:
