@@ -361,3 +361,24 @@ def test_pausing_jobs_for_maintenance(monkeypatch, private_redis_url, fleet):
     assert events("succeed") == successes
     shell(resume)
     fleet.await_work()
+
+
+def test_changing_a_schedule(monkeypatch, private_redis_url, fleet):
+    monkeypatch.setenv("REDLATCH_URL", private_redis_url)
+    recipes.avoid_hour(7)
+    record_success = pages.example("docs/command/cron.md", "'0 7 28 * *'", "sh")
+    nightly = {"schedule": "0 0 * * *", "tz": "UTC"}
+    monthly = {"schedule": "0 7 28 * *", "tz": "UTC"}
+
+    command("pause", "billing", "--for", "1h")
+    assert subprocess.run(["sh", "-c", record_success], check=False).returncode == 75
+    command("resume", "billing")
+
+    with redlatch.once("billing", **nightly):
+        operator = subprocess.Popen(["sh", "-c", record_success])
+        until(lambda: redlatch.who("billing").waiters)
+    assert operator.wait() == 0
+    with pytest.raises(redlatch.AlreadyDone), redlatch.once("billing", **monthly):
+        pass
+    edited_job = "once", "--schedule", monthly["schedule"], "--tz", "UTC", "billing"
+    assert command(*edited_job, "--", "echo", "billed again") == ""
