@@ -3,9 +3,11 @@
 -- returns 0, '' and the row. See decisions/0025.
 --
 -- It waits for the row as a holder does in lock.sql, in the queue $3, and then skips a guarded row. It
--- notifies the waiter unless the channel is $4, which is the caller's own.
+-- declines at a stricter isolation level, where a change during that wait would be an error. It notifies
+-- the waiter unless the channel is $4, which is the caller's own.
 WITH row_queue AS (
-    SELECT {enqueue}($3::bigint) WHERE set_config('lock_timeout', '0', true) <> '' -- mutant: pass-priority
+    SELECT {enqueue}($3::bigint) -- mutant: pass-priority
+    WHERE current_setting('transaction_isolation') = 'read committed' AND set_config('lock_timeout', '0', true) <> ''
 ), locked AS (
     SELECT name, at, last, queue FROM {table}
     WHERE name = $1 AND EXISTS (SELECT FROM row_queue)
