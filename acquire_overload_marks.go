@@ -32,9 +32,9 @@ func (s *overloads) affects(name string, limit time.Duration) bool {
 }
 
 // addServed counts a wait that was served. The count is an estimate: concurrent calls can lose one.
-func (s *overloads) addServed(name string, duration time.Duration) {
+func (s *overloads) addServed(name string) {
 	served, _ := s.served.load(name)
-	s.served.store(name, served+1, duration)
+	s.served.store(name, served+1, servedMemory)
 }
 
 // takeServed returns the count of addServed, and resets it.
