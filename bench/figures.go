@@ -69,6 +69,7 @@ const (
 	wait300ms   metric = "32, wait=0.3"
 	wait100ms   metric = "32, wait=0.1"
 
+	manyLongest    metric = "longest wait"          // of the 32 patient processes
 	shortWaitRatio metric = "short waits ÷ patient" // of the slower of the two short waits
 	errorShare     metric = "errors"                // the share of calls, in the worst phase
 
@@ -91,7 +92,7 @@ type figures map[metric]float64
 // text formats a value for a table.
 func (m metric) text(v float64) string {
 	switch m {
-	case perTurn, waitP50, waitP99, waitMax, othersP99, idleP50, idleP99, cpu, clientCPU, cpuPerSecond, duration, firstLock, plainRead, pageP99, scrapeP99, cleanup:
+	case perTurn, waitP50, waitP99, waitMax, manyLongest, othersP99, idleP50, idleP99, cpu, clientCPU, cpuPerSecond, duration, firstLock, plainRead, pageP99, scrapeP99, cleanup:
 		d := time.Duration(v)
 		switch {
 		case d < 10*time.Microsecond:
@@ -131,7 +132,7 @@ func (m metric) over(rounds []float64) float64 {
 	if len(rounds) == 0 {
 		return 0
 	}
-	if m == failed || m == loads || m == waitMax || m == longestCall {
+	if m == failed || m == loads || m == waitMax || m == manyLongest || m == longestCall {
 		return slices.Max(rounds)
 	}
 	return median(rounds)

@@ -72,7 +72,7 @@ var pageTables = []pageTable{
 }
 
 func crowdColumns() (all []column) {
-	for _, m := range []metric{fewPatient, manyPatient, wait300ms, wait100ms, errorShare} {
+	for _, m := range []metric{fewPatient, manyPatient, manyLongest, wait300ms, wait100ms, errorShare} {
 		for _, store := range crowdStores {
 			all = append(all, column{string(m), crowdPrefix + store.name, m})
 		}

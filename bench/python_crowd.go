@@ -37,8 +37,12 @@ var crowdStores = []crowdStore{
 	{name: "redis", title: "Redis", peers: []string{redisPy}, start: func(t testing.TB) string {
 		return "redis://" + delayed(t, servertest.Redis(t, servertest.RedisConfig{}).Addr())
 	}},
-	{name: "postgres", title: "PostgreSQL", peers: []string{leaseTable, advisory}, fewTarget: 0.75, manyTarget: 0.6,
+	{name: "postgres", title: "PostgreSQL", peers: []string{leaseTable, advisory}, fewTarget: 1.05, manyTarget: 0.7,
 		start: withLeaseTable(startPostgres, "public")},
+	{name: "pgbouncer", title: "PgBouncer", peers: []string{leaseTable}, fewTarget: 0.6, manyTarget: 0.3,
+		start: withLeaseTable(startPgBouncer, "public")},
+	{name: "standby", title: "synchronous standby", peers: []string{leaseTable}, fewTarget: 0.6, manyTarget: 0.3,
+		start: withLeaseTable(startSynchronousPostgres, "public")},
 	{name: "mysql", title: "MariaDB", peers: []string{leaseTable, getLock}, fewTarget: 0.65, manyTarget: 0.45,
 		start: withLeaseTable(startMySQL, "test")},
 	{name: "etcd", title: "etcd", start: func(t testing.TB) string {
@@ -96,7 +100,7 @@ type crowdConfig struct {
 }
 
 func (store crowdStore) scenario(few, many int) scenario {
-	columns := []metric{fewPatient, manyPatient, wait300ms, wait100ms, shortWaitRatio, errorShare, failed}
+	columns := []metric{fewPatient, manyPatient, wait300ms, wait100ms, shortWaitRatio, manyLongest, errorShare, failed}
 	return scenario{columns: columns, base: store.client(ours), maxRounds: 3, open: func(s server) (all []contender, err error) {
 		p, err := currentPython()
 		if err != nil {
@@ -141,6 +145,9 @@ func crowdRound(library string, few, many []*child, d time.Duration) (figures, e
 			return nil, err
 		}
 		f[phase.metric] = rateWithin(result.Holds, d)
+		if phase.metric == manyPatient {
+			f[manyLongest] = float64(longestWait(result.Holds))
+		}
 		if len(result.Errors) > 0 {
 			f[errorShare] = max(f[errorShare], float64(len(result.Errors))/float64(result.Calls))
 			failure = errors.New(result.Errors[0])
@@ -150,6 +157,13 @@ func crowdRound(library string, few, many []*child, d time.Duration) (figures, e
 		f[shortWaitRatio] = min(f[wait300ms], f[wait100ms]) / f[manyPatient]
 	}
 	return withFailure(f, failure)
+}
+
+func longestWait(holds []timedHold) (longest time.Duration) {
+	for _, h := range holds {
+		longest = max(longest, h.Acquired-h.Requested)
+	}
+	return longest
 }
 
 // A crowdPhase is a period in which all workers use the same library and the same wait.

@@ -5,6 +5,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -27,8 +28,34 @@ type sqlServer struct {
 
 type sqlStarter func(testing.TB) sqlServer
 
-func startPostgres(t testing.TB) sqlServer {
+func startPostgres(t testing.TB) sqlServer { return postgresServer(servertest.DurablePostgres(t)) }
+
+// startPgBouncer starts PostgreSQL behind pgbouncer in transaction mode. Its URLs have no search path,
+// which pgbouncer would reject.
+func startPgBouncer(t testing.TB) sqlServer {
 	db := servertest.DurablePostgres(t)
+	pooler, err := url.Parse(db.BouncerWith(t, "pool_mode = transaction\ndefault_pool_size = 20"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sqlServer{addr: pooler.Host, query: db.Query, url: func(addr, _ string) string {
+		return strings.Replace(db.URL(), db.Addr(), addr, 1)
+	}}
+}
+
+// startSynchronousPostgres starts PostgreSQL with a synchronous standby on the same host.
+func startSynchronousPostgres(t testing.TB) sqlServer {
+	db := servertest.DurablePostgres(t)
+	db.Replica()
+	db.Query("ALTER SYSTEM SET synchronous_standby_names = '*'")
+	db.Query("SELECT pg_reload_conf()")
+	servertest.Eventually(t, servertest.Patience, "commits to wait for the standby", func() bool {
+		return db.Query("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'") == "1"
+	})
+	return postgresServer(db)
+}
+
+func postgresServer(db *servertest.PostgresServer) sqlServer {
 	return sqlServer{addr: db.Addr(), query: db.Query, url: func(addr, schema string) string {
 		return strings.Replace(db.URL(), db.Addr(), addr, 1) + "&search_path=" + schema
 	}}

@@ -58,7 +58,11 @@ def open_cursor(url: str) -> Any:
         return connection.cursor()
     import psycopg
 
-    return psycopg.connect(**common, dbname=database, autocommit=True).cursor()
+    connection = psycopg.connect(**common, dbname=database, autocommit=True)
+    # pgbouncer makes up the process ID that it reports, and may not support prepared statements.
+    if connection.execute("SELECT pg_backend_pid()").fetchone() != (connection.info.backend_pid,):
+        connection.prepare_threshold = None
+    return connection.cursor()
 
 
 def connect_lease_table(url: str) -> Acquire:
