@@ -52,7 +52,7 @@ func TestOnlyAHoldersRenewalStopsYieldingToAnotherHolder(t *testing.T) {
 		"a holder's release": {req: &request{leaves: true}, holds: true, yields: true},
 		"a waiter's renewal": {req: &request{renews: true}, yields: true},
 	} {
-		u := update{reqs: []*request{tt.req}, holds: tt.holds, limits: yieldLimits{perHolder: time.Hour}, start: driver.Now()}
+		u := update{reqs: []*request{tt.req}, holds: tt.holds, limits: yieldLimits{perHolder: time.Hour, perHolderInRelease: time.Hour}, start: driver.Now()}
 		if yields := u.yields(Record{Version: holderReserved}); yields != tt.yields {
 			t.Errorf("%s yields: %t", title, yields)
 		}

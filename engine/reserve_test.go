@@ -139,6 +139,21 @@ func TestAbandonedReservationOfAHolderCostsNoLock(t *testing.T) {
 	}
 }
 
+// The reservation can be that of an earlier attempt at the release, which timed out.
+func TestAbandonedReservationOfAHolderDoesNotBlockItsRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := remote{newMemory(0), time.Millisecond}
+		s, holder := newStore(t, b), claim(long)
+		join(t, s, holder, lease.Held)
+		must(t, b.Reserve(t.Context(), name, holderReserved))
+
+		ctx, cancel := context.WithTimeout(t.Context(), lease.ReleaseTimeout(0))
+		defer cancel()
+		_, err := s.Leave(ctx, name, holder.ID, 0, lease.Seal{})
+		must(t, err)
+	})
+}
+
 func TestUnneededReservationIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory(0)
