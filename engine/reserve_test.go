@@ -141,17 +141,33 @@ func TestAbandonedReservationOfAHolderCostsNoLock(t *testing.T) {
 
 // The reservation can be that of an earlier attempt at the release, which timed out.
 func TestAbandonedReservationOfAHolderDoesNotBlockItsRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := remote{newMemory(0), time.Millisecond}
-		s, holder := newStore(t, b), claim(long)
-		join(t, s, holder, lease.Held)
-		must(t, b.Reserve(t.Context(), name, holderReserved))
+	for _, holders := range []int{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			b := remote{newMemory(0), time.Millisecond}
+			s, holder := newStore(t, b), reader(long)
+			join(t, s, holder, lease.Held)
+			for range holders - 1 {
+				join(t, s, reader(long), lease.Held)
+			}
+			must(t, b.Reserve(t.Context(), name, holderReserved))
 
-		ctx, cancel := context.WithTimeout(t.Context(), lease.ReleaseTimeout(0))
-		defer cancel()
-		_, err := s.Leave(ctx, name, holder.ID, 0, lease.Seal{})
+			ctx, cancel := context.WithTimeout(t.Context(), lease.ReleaseTimeout(0))
+			defer cancel()
+			_, err := s.Leave(ctx, name, holder.ID, 0, lease.Seal{})
+			must(t, err)
+		})
+	}
+}
+
+func TestSoleHoldersReleaseYieldsToNoOtherHolder(t *testing.T) {
+	var q lease.Queue
+	for range 2 {
+		_, err := q.Join(claim(long), time.Now())
 		must(t, err)
-	})
+	}
+	if limit := new(update).limitsFor(&q).perHolderInRelease; limit != 0 {
+		t.Errorf("the release yields for %v", limit)
+	}
 }
 
 func TestUnneededReservationIsRemoved(t *testing.T) {
