@@ -81,6 +81,9 @@ func (s *Store) announcedGrant(c *queuedClaim) (st lease.Standing, ok bool) {
 	if !wasListening || s.listener.err.Load() != c.listenerStatus { // mutant: announce-listening
 		return st, false
 	}
+	if s.listener.showsArguments.Load() { // mutant: announce-simple
+		return st, false
+	}
 	if elapsed.Now().Sub(joined.Asked) > c.ttl/announcedAgeDivisor { // mutant: announce-age
 		return st, false
 	}

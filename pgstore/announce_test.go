@@ -189,6 +189,14 @@ func TestDoubtfulAnnouncementIsNotTrusted(t *testing.T) {
 	}
 }
 
+// With the simple protocol, pg_stat_activity shows the row that a statement writes.
+func TestAnnouncementIsNotTrustedIfStatementsShowTheRow(t *testing.T) {
+	t.Parallel()
+	h := newHandoff(t, with(newSchema(t), "default_query_exec_mode=simple_protocol"), acquireAfterWait)
+	h.deliver(announcementPayload(h.claim.ID, h.joined.Ticket))
+	h.mustRead(lease.Waiting)
+}
+
 func TestOnlyAGrantIsAnnounced(t *testing.T) {
 	t.Parallel()
 	h := newHandoff(t, newSchema(t), acquire)

@@ -112,4 +112,9 @@ var handoffMutants = []Mutant{
 		Mark: "announce-break", Old: "b.ID", New: "\"\"",
 		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/break",
 	},
+	{
+		Name: "an announcement counts although a monitoring role can read the row",
+		Mark: "announce-simple", Old: "s.listener.showsArguments.Load()", New: "false",
+		Dir: "pgstore", Run: "TestAnnouncementIsNotTrustedIfStatements",
+	},
 }
