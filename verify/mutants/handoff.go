@@ -44,7 +44,7 @@ var handoffMutants = []Mutant{
 	},
 	{
 		Name: "a repeated release that has passed its lock reports a loss",
-		Mark: "pass-repeated", Old: "true", New: "false",
+		Mark: "pass-repeated", Old: "!isRejected(err)", New: "false",
 		Dir: "pgstore", Run: "TestRetriedPassIsNotALoss",
 	},
 	{
