@@ -38,7 +38,8 @@ type Broken struct {
 }
 
 // Break revokes a hold and returns its description. Unless o.Now is set, the lock is not granted
-// again until the holder acknowledges the break or its lease expires, so holders do not overlap.
+// again until the holder acknowledges the break or its lease expires. A holder that ignores its context
+// can keep working beside the next one.
 //
 // The holder learns of the break from a notification if it gets one, or else at its next renewal.
 // The cause of its context reports By and Reason. If the selected hold no longer exists, Break
