@@ -58,6 +58,7 @@ var ErrBroken = errors.New("corrupt lock data")
 // Text returns the JSON form of r.
 func (r *Record) Text() Text {
 	t := Text{Last: r.Queue.Last}
+	t.Claims = slices.Grow(t.Claims, len(r.Queue.Claims))
 	for _, e := range r.Queue.Claims {
 		c := claimText{
 			Token: e.Token().String(), Bound: r.Bound[e.ID],
@@ -90,6 +91,7 @@ func (t Text) Record(name string, now time.Time) (*Record, error) {
 	r := New(name, t.Last)
 	r.Queue.Now = now
 	r.Queue.Claims = slices.Grow(r.Queue.Claims, len(t.Claims))
+	r.Bound = make(map[string][]string, len(t.Claims))
 	for id, until := range t.Left {
 		r.Queue.SetLeft(id, time.UnixMicro(until))
 	}
