@@ -61,7 +61,7 @@ func dataRoot(onDisk bool) string {
 // Replica starts a hot standby of s.
 func (s *PostgresServer) Replica() *PostgresServer {
 	s.t.Helper()
-	return postgres(&PostgresServer{t: s.t}, "pg_basebackup", "-d", s.URL(), "--write-recovery-conf", "--checkpoint=fast")
+	return postgres(&PostgresServer{t: s.t, durable: s.durable}, "pg_basebackup", "-d", s.URL(), "--write-recovery-conf", "--checkpoint=fast")
 }
 
 // postgres starts s on a data directory that program creates.
