@@ -42,6 +42,43 @@ func TestPauseAfterAConflictGrowsWithTheClaimsAhead(t *testing.T) {
 	}
 }
 
+func TestFirstPauseHasRoomForTheProcessesAhead(t *testing.T) {
+	const claims = 201
+	for title, tt := range map[string]struct {
+		mode                 lease.Mode
+		processes            int
+		holds                bool
+		attemptTime, longest time.Duration
+	}{
+		"a crowd":                 {processes: 100, attemptTime: 4 * ms, longest: 200 * ms},
+		"a crowd on a slow store": {processes: 100, attemptTime: time.Second, longest: maxCrowdBackoff},
+		"the holder of its lock":  {processes: 100, holds: true, attemptTime: 4 * ms},
+		"readers that all hold":   {mode: lease.Shared, processes: 100, attemptTime: 4 * ms, longest: 4 * ms},
+		"two processes":           {processes: 2, attemptTime: 4 * ms, longest: 4 * ms},
+		"two on a slow store":     {processes: 2, attemptTime: time.Second, longest: maxBackoff},
+	} {
+		var q lease.Queue
+		var last lease.Standing
+		for i := range claims {
+			c := claim(long)
+			c.Mode = tt.mode
+			c.Owner.PID = i % tt.processes
+			var err error
+			last, err = q.Join(c, time.Now())
+			must(t, err)
+		}
+		var longest time.Duration
+		for range 200 {
+			var b backoff
+			b.countRivals(&q, [][]driver.Outcome{{{Standing: last}}}, tt.holds)
+			longest = max(longest, b.next(tt.attemptTime))
+		}
+		if longest > minBackoff+tt.longest || longest < tt.longest/2 {
+			t.Errorf("%s: the first pause is up to %v, want %v", title, longest, tt.longest)
+		}
+	}
+}
+
 // A release that has backed off for long must not overwrite the reservation of a distant renewal.
 func TestOnlyAHoldersRenewalStopsYieldingToAnotherHolder(t *testing.T) {
 	for title, tt := range map[string]struct {

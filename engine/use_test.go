@@ -67,7 +67,7 @@ func drawSetting(seed uint64) setting {
 type usage struct {
 	use    float64       // the share of the wanted time in which the slots were in use
 	failed float64       // the share of the calls with an error other than ErrHeld
-	freeIn time.Duration // from the end of the last call until the lock had no claim
+	freeIn time.Duration // from the cancellation of all calls until the lock had no claim
 }
 
 // run runs the crowd, and measures its use of the lock in a period that follows warmUp.
@@ -86,9 +86,11 @@ func (s setting) run(t *testing.T, wait, warmUp, period time.Duration) (u usage)
 		stop := c.start(t, reservingDatabase{d})
 		time.Sleep(warmUp)
 		u.use = c.meter.useDuring(period)
+		stopped := time.Now()
 		stop()
 		u.failed = float64(c.failed.Load()) / float64(c.calls.Load())
-		u.freeIn = timeUntilFree(t, d)
+		awaitFree(t, d)
+		u.freeIn = time.Since(stopped)
 	})
 	return u
 }
@@ -121,13 +123,13 @@ func (s setting) compare(t *testing.T) (limited, patient usage) {
 
 func (s setting) maxPause() time.Duration { return min(max(s.wait/2, 20*ms), time.Second) }
 
-func timeUntilFree(t *testing.T, d *database) time.Duration {
-	start, observer := time.Now(), newStore(t, d.memory)
+func awaitFree(t *testing.T, d *database) {
+	observer := newStore(t, d.memory)
 	for {
 		q, err := observer.Inspect(context.Background(), name)
 		must(t, err)
 		if len(q.Claims) == 0 {
-			return time.Since(start)
+			return
 		}
 		time.Sleep(50 * ms)
 	}
