@@ -2,6 +2,7 @@ package etcdstore
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
@@ -137,19 +138,26 @@ func (s *Store) setBlockers(k keyspace, v *view) {
 	}
 }
 
-// blockers returns the claims whose removal can change the standing of one of the waiters. For an
-// exclusive waiter these are only itself and its predecessor, so a release wakes one process. The
-// result is nil if any removal can.
+// blockers returns claims of which one must be removed before the standing of a waiter can change. They
+// are the waiters themselves, and the nearest claims ahead that leave no room for the first of them. A
+// release therefore wakes only the processes whose turn is near. The result is nil if the first waiter
+// already has room.
 func blockers(entries []lease.Entry, waiters map[string]int) map[string]bool {
 	ids := make(map[string]bool)
-	for i, e := range entries {
-		if waiters[e.ID] == 0 {
-			continue
-		}
-		if i == 0 || e.Mode != lease.Exclusive {
-			return nil
-		}
-		ids[e.ID], ids[entries[i-1].ID] = true, true
+	for id := range waiters {
+		ids[id] = true
 	}
-	return ids
+	first := slices.IndexFunc(entries, func(e lease.Entry) bool { return ids[e.ID] })
+	if first < 0 {
+		return ids
+	}
+	room := entries[first].Capacity() - entries[first].Weight()
+	for _, e := range slices.Backward(entries[:first]) {
+		ids[e.ID] = true
+		room -= e.Weight()
+		if room < 0 { // mutant: etcd-blockers
+			return ids
+		}
+	}
+	return nil
 }
