@@ -29,7 +29,7 @@ type handoff struct {
 
 // releaseKinds has a function for each statement that can grant a lock. It acquires a hold whose release
 // uses that statement.
-var releaseKinds = map[string]func(*testing.T, *Store, string) testHold{"pass.sql": acquireAfterWait, "write.sql": acquire}
+var releaseKinds = map[string]func(*testing.T, *Store, string) testHold{"pass.sql": acquireAfterWait, "write_one.sql": acquire}
 
 func newHandoff(t *testing.T, address string, acquire func(*testing.T, *Store, string) testHold) *handoff {
 	t.Helper()
@@ -174,6 +174,13 @@ func TestDoubtfulAnnouncementIsNotTrusted(t *testing.T) {
 			h.deliver(h.claim.ID, announcementPayload(h.claim.ID, h.joined.Ticket))
 			h.mustRead(lease.Waiting)
 		},
+		"forged after the Store has forgotten that disclosure": func(h *handoff) {
+			h.deliver(h.claim.ID)
+			h.waiter.queued.slot(h.claim.ID).Store(nil)
+			h.joined = join(h.t, h.waiter, h.hold.name, h.claim, lease.Waiting)
+			h.deliver(announcementPayload(h.claim.ID, h.joined.Ticket))
+			h.mustRead(lease.Waiting)
+		},
 		"forged by trying tickets": func(h *handoff) {
 			h.deliver(announcementPayload(h.claim.ID, h.joined.Ticket-1), announcementPayload(h.claim.ID, h.joined.Ticket))
 			h.mustRead(lease.Waiting)
@@ -272,4 +279,61 @@ func TestGrantIsNotAnnouncedWithASynchronousStandby(t *testing.T) {
 			t.Errorf("%s sent %q", statement, payload)
 		}
 	}
+}
+
+// The writes of several rows share write.sql, which filters announcements as write_one.sql does.
+func TestSharedWriteAnnouncesNothingWithASynchronousStandby(t *testing.T) {
+	t.Parallel()
+	server := servertest.Postgres(t)
+	before, after := newHandoff(t, server.URL(), acquire), newHandoff(t, server.URL(), acquire)
+	if err := before.releaseWithSharedWrite(); err != nil {
+		t.Fatal(err)
+	}
+	if payload := before.receive(); payload != announcementPayload(before.claim.ID, before.joined.Ticket) {
+		t.Errorf("without a standby, the first payload is %q", payload)
+	}
+	_, _ = cancelCommits(t, requireUnreachableStandby(t, server), after.releaseWithSharedWrite)
+	if payload := after.receive(); payload != after.claim.ID {
+		t.Errorf("with a standby, the first payload is %q", payload)
+	}
+}
+
+func (h *handoff) releaseWithSharedWrite() error {
+	s, ctx := h.holder, h.t.Context()
+	table, err := s.findTable(ctx, false)
+	if err != nil {
+		return err
+	}
+	row, err := readKind{statements: table.read}.readOne(ctx, s.db, h.hold.name)
+	if err != nil {
+		return err
+	}
+	r, err := row.parse()
+	if err != nil {
+		return err
+	}
+	r.queue.Leave(h.hold.claim.ID, 0, lease.Seal{}, r.now())
+	c, _ := r.changed()
+	_, err = writeRows(ctx, s.db, table.write.many, rowWrite{change: c, notifications: s.notifications(r)})
+	return err
+}
+
+// A promoted standby can lack the grant that its primary has announced.
+func TestAnnouncementIsNotTrustedAfterAFailover(t *testing.T) {
+	t.Parallel()
+	primary := servertest.Postgres(t)
+	link := servertest.NewLink(t, primary.Addr(), 0)
+	h := newHandoff(t, strings.Replace(primary.URL(), primary.Addr(), link.Addr(), 1), acquireAfterWait)
+	standby := primary.Replica()
+	standby.Promote()
+	payloads := h.release()
+
+	status := h.waiter.listener.err.Load()
+	link.Redirect(standby.Addr())
+	primary.Kill()
+	servertest.Eventually(t, servertest.Patience, "the waiter to listen on the new primary", func() bool {
+		return h.waiter.listener.err.Load() != status && h.waiter.listener.status() == nil
+	})
+	h.deliver(payloads...)
+	h.mustRead(lease.Waiting)
 }

@@ -51,6 +51,32 @@ func TestWaitAfterAJoinReadsOnlyAfterAnEvent(t *testing.T) {
 	}
 }
 
+// A release later in the join's batch grants the claim, and notifies nobody.
+func TestResponseToAJoinIsNotCurrentIfItSharedAnUpdate(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newSchema(t), Options{})
+	awaitListening(t, s)
+	h, c := acquire(t, s, "n"), claim(long)
+	table, err := s.findTable(t.Context(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	queued := s.beginQueuing(h.name, c)
+	results, err := s.update(t.Context(), target{db: s.db, table: table, name: h.name}, shortcut{}, []operation{
+		func(r *record) (lease.Standing, error) { return r.queue.Join(c, r.now()) },
+		func(r *record) (lease.Standing, error) {
+			return r.queue.Leave(h.claim.ID, 0, lease.Seal{}, r.now()), nil
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	queued.joined.Store(&results[0])
+	if st := firstLook(t, s, h.name, c, results[0].Standing); st.State != lease.Held {
+		t.Errorf("the first look found %v", st.State)
+	}
+}
+
 func TestPaceCountsFromTheNewestGrant(t *testing.T) {
 	var q lease.Queue
 	start := time.Now()

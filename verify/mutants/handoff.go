@@ -103,6 +103,11 @@ var handoffMutants = []Mutant{
 		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/joined_again",
 	},
 	{
+		Name: "an announcement counts for a claim that the Store has forgotten",
+		Mark: "announce-forgotten", Old: "hasJoined {", New: "hasJoined && false {",
+		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/that_disclosure",
+	},
+	{
 		Name: "an announcement counts after its claim has left",
 		Mark: "announce-leave", Old: "(id)", New: "(\"\")",
 		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/left",
