@@ -66,13 +66,10 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	}
 	s.removeClaim(name, id)
 	if unacknowledged := primary == 0 && sent; unacknowledged {
-		joinFailed := known == 0
-		withdrawn := false
-		if joinFailed {
-			withdrawn = s.withdraw(ctx, name, id)
-		}
-		if !withdrawn {
+		if wasDegraded := known != 0; wasDegraded {
 			s.undo(name, id, until)
+		} else if err := s.withdraw(ctx, name, id, until); err != nil {
+			return lease.Standing{}, err
 		}
 	}
 	return st, unconfirmed
@@ -111,16 +108,22 @@ func (s *Store) leaveUnknown(ctx context.Context, name, id string, ticket uint64
 	return primary, unconfirmed
 }
 
-// withdraw removes the claim of a failed join from the primary, and reports whether it did. Unlike
-// undo, it finishes before the process exits. It does not wait for a primary that has been silent.
-func (s *Store) withdraw(ctx context.Context, name, id string) bool {
-	var silent bool
-	s.withLock(func() { silent = s.probing })
-	if silent {
-		return false
+// withdraw removes the claim of a failed join from the primary. Unlike undo, it finishes before the
+// process exits. It returns an error if the primary is busy, so that the caller repeats its Leave. After
+// any other failure, or if a probe has found an outage, it calls undo.
+func (s *Store) withdraw(ctx context.Context, name, id string, until lease.Instant) error {
+	var err error
+	s.withLock(func() { err = s.down })
+	if err == nil {
+		_, err = s.primary.Leave(ctx, name, id, 0, lease.Seal{})
 	}
-	_, err := s.primary.Leave(ctx, name, id, 0, lease.Seal{})
-	return err == nil || driver.Done(err)
+	if driver.Crowded(err) {
+		return err
+	}
+	if err != nil && !driver.Done(err) {
+		s.undo(name, id, until)
+	}
+	return nil
 }
 
 // undo removes a claim whose unacknowledged join may have reached the primary. It retries in the
