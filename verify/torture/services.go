@@ -11,14 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/etcdstore"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
-	"github.com/redlatch/redlatch/pgstore"
 	"github.com/redlatch/redlatch/verify/profile"
 	"github.com/redlatch/redlatch/zkstore"
 )
@@ -197,25 +195,6 @@ func openEtcd(p Place) (driver.Store, func() error, error) {
 	return p.Broken.wrap(store, nil), func() error { return errors.Join(store.Close(), client.Close()) }, nil
 }
 
-func startPostgres(context.Context, *run) (topology, error) {
-	t, end := servertest.Alone()
-	db := servertest.Postgres(t)
-	db.Query(pgstore.Schema) // a fault may use the table before the first lock creates it
-	return &service{name: "postgres", at: db.URL(), servers: end, faults: []Nemesis{
-		{Name: "restart", About: "the server is killed and restarted with its data", begin: func(*rand.Rand) (func() error, error) {
-			db.Kill()
-			return func() error { db.Restart(); return nil }, nil
-		}},
-		{Name: "connections", About: "the server closes all connections", trigger: func(*rand.Rand) error {
-			db.Query("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'")
-			return nil
-		}},
-		lockedTable(func(seconds string) {
-			db.Query("BEGIN; LOCK TABLE redlatch_locks; SELECT pg_sleep(" + seconds + "); COMMIT")
-		}),
-	}}, nil
-}
-
 // lockedTable returns a fault that calls lock, which locks the table for that many seconds. It is an
 // outage, because no client can renew meanwhile, or while lock waits for a paused worker's transaction.
 func lockedTable(lock func(seconds string)) Nemesis {
@@ -227,27 +206,4 @@ func lockedTable(lock func(seconds string)) Nemesis {
 		},
 		lasts: func(time.Duration) (least, most time.Duration) { return 0, time.Millisecond },
 	}
-}
-
-func openPostgres(p Place) (driver.Store, func() error, error) {
-	config, err := pgxpool.ParseConfig(p.At)
-	if err != nil {
-		return nil, nil, err
-	}
-	if p.hook != nil {
-		config.MaxConns, config.ConnConfig.DialFunc = burstPoolSize, postgresBatch.dialer(p.hook)
-	}
-	pool, err := pgxpool.NewWithConfig(context.Background(), config)
-	if err != nil {
-		return nil, nil, err
-	}
-	store, err := pgstore.New(pool, pgstore.Options{})
-	if err != nil {
-		return nil, nil, err
-	}
-	return p.Broken.wrap(store, nil), func() error {
-		err := store.Close()
-		pool.Close()
-		return err
-	}, nil
 }
