@@ -44,7 +44,8 @@ func (a *App) monitorEviction(o *Store) *EvictionMonitor {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &EvictionMonitor{store: store, cancel: cancel, warn: func(e driver.Eviction) {
-		a.Warnf("%s: %s can evict locks: %s; jobs may overlap or run twice until you set the policy to noeviction or use another server",
+		a.Warnf("%s: %s can evict locks: %s; jobs may overlap or run twice until you set the policy to noeviction, "+
+			"or move the locks as docs/operations/moving.md describes",
 			o.Name, cmp.Or(e.Server, "the server"), e.Reason)
 	}}
 	if a.MayIdle {

@@ -137,7 +137,8 @@ func (m *MySQLFacts) checkCluster() Finding {
 	case v["read_only"] == "": // the absence of the other variables then proves nothing
 		return notReported("its settings")
 	case m.galera():
-		return fail("keep the locks in a server outside the cluster, or in another store", "Galera is not supported: it can lose commits, and its nodes' clocks differ")
+		return fail("keep the locks in a server outside the cluster, or in another store; "+howToMove,
+			"Galera is not supported: it can lose commits, and its nodes' clocks differ")
 	case v["group_replication_group_name"] == "":
 		return ok("the server uses neither Galera nor Group Replication")
 	case v["group_replication_single_primary_mode"] != "ON":
