@@ -102,7 +102,7 @@ func (p *Pool) logIn(ctx context.Context, minTime time.Duration) (*sql.Conn, err
 // is closed.
 func (p *Pool) open(ctx context.Context, minTime time.Duration) (*sql.Conn, error) {
 	store := p.tasks.Context()
-	login, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	login, cancel := loginContext(ctx, minTime)
 	defer cancel()
 	stopWatchingStore := context.AfterFunc(store, cancel)
 	defer stopWatchingStore()
@@ -119,4 +119,14 @@ func (p *Pool) open(ctx context.Context, minTime time.Duration) (*sql.Conn, erro
 		return nil, precheck.ErrClosed // the cancellation would look like an outage
 	}
 	return conn, err
+}
+
+// loginContext returns a context with the values of ctx, and with its deadline extended to at least
+// minTime. A dialer needs the deadline to divide its time among the addresses of a host.
+func loginContext(ctx context.Context, minTime time.Duration) (context.Context, context.CancelFunc) {
+	values := context.WithoutCancel(ctx)
+	if deadline, ok := ctx.Deadline(); ok {
+		return context.WithTimeout(values, max(time.Until(deadline), minTime))
+	}
+	return context.WithCancel(values)
 }

@@ -27,9 +27,12 @@ type server struct {
 	rejection error // the result of each login
 
 	started, inFlight atomic.Int64
+	deadline          atomic.Value // of the latest login
 }
 
 func (s *server) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	deadline, _ := ctx.Deadline()
+	s.deadline.Store(deadline)
 	s.started.Add(1)
 	s.inFlight.Add(1)
 	defer s.inFlight.Add(-1)
@@ -121,6 +124,21 @@ func TestPatientCallersLoginIsNotInterrupted(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// Without a deadline, a dialer spends all of its time on a host's first address.
+func TestLoginHasADeadlineIfItsCallerDoes(t *testing.T) {
+	for wait, want := range map[time.Duration]time.Duration{shortWait: lease.CallTimeout, time.Minute: time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			s := new(server)
+			if err := borrow(t, newPool(t, s, 0), wait); err != nil {
+				t.Fatal(err)
+			}
+			if left := time.Until(s.deadline.Load().(time.Time)); left != want {
+				t.Errorf("with a wait of %v, the login had %v, want %v", wait, left, want)
+			}
+		})
+	}
 }
 
 func TestHungLoginIsInterrupted(t *testing.T) {
