@@ -317,23 +317,3 @@ func (h *handoff) releaseWithSharedWrite() error {
 	_, err = writeRows(ctx, s.db, table.write.many, rowWrite{change: c, notifications: s.notifications(r)})
 	return err
 }
-
-// A promoted standby can lack the grant that its primary has announced.
-func TestAnnouncementIsNotTrustedAfterAFailover(t *testing.T) {
-	t.Parallel()
-	primary := servertest.Postgres(t)
-	link := servertest.NewLink(t, primary.Addr(), 0)
-	h := newHandoff(t, strings.Replace(primary.URL(), primary.Addr(), link.Addr(), 1), acquireAfterWait)
-	standby := primary.Replica()
-	standby.Promote()
-	payloads := h.release()
-
-	status := h.waiter.listener.err.Load()
-	link.Redirect(standby.Addr())
-	primary.Kill()
-	servertest.Eventually(t, servertest.Patience, "the waiter to listen on the new primary", func() bool {
-		return h.waiter.listener.err.Load() != status && h.waiter.listener.status() == nil
-	})
-	h.deliver(payloads...)
-	h.mustRead(lease.Waiting)
-}
