@@ -10,40 +10,33 @@ import (
 )
 
 const (
-	// These limit the range of the random pause after a conflict.
+	// The range of the random pause after a conflict doubles from minBackoff to maxBackoff.
 	minBackoff = time.Millisecond
-	maxBackoff = 500 * time.Millisecond
+	maxBackoff = 32 * time.Millisecond
 
-	// In a long queue, the range can exceed maxBackoff. Its limit is then backoffPerProcess for each
-	// process that waits ahead, up to maxCrowdBackoff.
-	backoffPerProcess = 25 * time.Millisecond
-	maxCrowdBackoff   = 2 * time.Second
-
-	// minRivals allows for the clients that are about to join, which a record does not show.
-	minRivals = 4
+	// A waiter's range is longer by up to backoffPerRival for each rival, and by at most maxCrowdBackoff.
+	backoffPerRival = 25 * time.Millisecond
+	maxCrowdBackoff = 2 * time.Second
 )
 
 // A backoff spreads the attempts of clients that conflict on a record.
 //
-// Of the attempts that overlap, only one succeeds. The pause is therefore a random part of a number
-// of attempts' durations, which doubles with each conflict until every rival has room for one. An update
-// counts only the claims ahead of its own as rivals, so a holder and the first waiters retry soonest.
-//
-// Behind many waiting processes, the first pause already has room for half of them. A withdrawal's call
-// ends after a second, so doubling from one attempt would never spread their writes.
+// Of the attempts that overlap, only one succeeds. An update therefore leaves room for an attempt by each
+// of its rivals, which are the processes that wait ahead of it. That costs it little, because they have
+// their turns first. A claim that holds the lock or can acquire it has no rivals, and retries soonest.
 type backoff struct {
 	// These describe the record that the latest attempt read.
-	rivals       int
 	waitersAhead []lease.Entry
+	isSoleHolder bool
 
-	span int // the latest range of pauses, in attempts' durations
+	base time.Duration // the latest range without rivals, or 0
 }
 
-// countRivals records the outcomes of an attempt on q. holds is set if a request has a hold.
-func (b *backoff) countRivals(q *lease.Queue, outs [][]driver.Outcome, holds bool) {
+// record records the outcomes of an attempt on q. holds is set if a request has a hold.
+func (b *backoff) record(q *lease.Queue, outs [][]driver.Outcome, holds bool) {
 	holders := waitlist.Holders(q)
+	b.isSoleHolder = holds && holders <= 1
 	if holds { // mutant: backoff-holder
-		b.rivals = max(holders-1, 0)
 		b.waitersAhead = nil
 		return
 	}
@@ -55,29 +48,31 @@ func (b *backoff) countRivals(q *lease.Queue, outs [][]driver.Outcome, holds boo
 			}
 		}
 	}
-	b.rivals = max(ahead, minRivals) // mutant: backoff-crowd
-	b.waitersAhead = q.Claims[min(holders, ahead):ahead]
+	b.waitersAhead = q.Claims[min(holders, ahead):ahead] // mutant: backoff-crowd
 }
 
-// next returns the pause after an attempt that took the given time and had a conflict.
-func (b *backoff) next(attemptTime time.Duration) time.Duration {
-	processes := countProcesses(b.waitersAhead) // mutant: backoff-processes
-	b.span = min(max(2*b.span, 1, processes/2), b.rivals)
-	crowdLimit := min(time.Duration(processes)*backoffPerProcess, maxCrowdBackoff)
-	limit := max(maxBackoff, crowdLimit)
-	return rand.N(min(minBackoff+time.Duration(b.span)*attemptTime, limit))
-}
-
-// countProcesses returns the number of processes that own the claims. The claims of one process share
-// their writes.
-func countProcesses(claims []lease.Entry) int {
+// rivals counts processes, because the claims of one process share their writes.
+func (b *backoff) rivals() int {
 	type process struct {
 		host string
 		pid  int
 	}
 	seen := make(map[process]bool)
-	for _, c := range claims {
+	for _, c := range b.waitersAhead {
 		seen[process{c.Owner.Host, c.Owner.PID}] = true
 	}
-	return len(seen)
+	return len(seen) // mutant: backoff-processes
+}
+
+// next returns the pause after an attempt that took the given time and had a conflict.
+func (b *backoff) next(attemptTime time.Duration) time.Duration {
+	if b.isSoleHolder {
+		return rand.N(minBackoff)
+	}
+	if isFirstConflict := b.base == 0; isFirstConflict {
+		attemptTime /= 2 // the rivals may not be writing
+	}
+	b.base = min(max(2*b.base, minBackoff), maxBackoff)
+	forRivals := time.Duration(b.rivals()) * min(attemptTime, backoffPerRival)
+	return rand.N(b.base + min(forRivals, maxCrowdBackoff))
 }

@@ -12,69 +12,40 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func TestPauseAfterAConflictGrowsWithTheClaimsAhead(t *testing.T) {
-	const attemptTime = 2 * time.Millisecond
-	var q lease.Queue
-	for range 100 {
-		_, err := q.Join(claim(long), time.Now())
-		must(t, err)
-	}
-	for title, tt := range map[string]struct {
-		standing lease.Standing
-		attempts int // that the longest pause leaves time for
-	}{
-		"the holder":       {lease.Standing{State: lease.Held}, 0},
-		"the first waiter": {lease.Standing{State: lease.Waiting, Ahead: 1}, minRivals},
-		"the last waiter":  {lease.Standing{State: lease.Waiting, Ahead: 99}, 99},
-	} {
-		var b backoff
-		b.countRivals(&q, [][]driver.Outcome{{{Standing: tt.standing}}}, tt.standing.State == lease.Held)
-		if first := b.next(attemptTime); first > minBackoff+attemptTime {
-			t.Errorf("%s first pauses for %v", title, first)
-		}
-		var longest time.Duration
-		for range 200 {
-			longest = max(longest, b.next(attemptTime))
-		}
-		if limit := minBackoff + time.Duration(tt.attempts)*attemptTime; longest > limit || longest < limit/2 {
-			t.Errorf("%s pauses for up to %v, want %v", title, longest, limit)
-		}
-	}
-}
-
-func TestFirstPauseHasRoomForTheProcessesAhead(t *testing.T) {
-	const claims = 201
+func TestPauseAfterAConflictGrowsWithTheProcessesAhead(t *testing.T) {
+	const claims, last = 201, 200
 	for title, tt := range map[string]struct {
 		mode                 lease.Mode
-		processes            int
-		holds                bool
+		processes, position  int
 		attemptTime, longest time.Duration
 	}{
-		"a crowd":                 {processes: 100, attemptTime: 4 * ms, longest: 200 * ms},
-		"a crowd on a slow store": {processes: 100, attemptTime: time.Second, longest: maxCrowdBackoff},
-		"the holder of its lock":  {processes: 100, holds: true, attemptTime: 4 * ms},
-		"readers that all hold":   {mode: lease.Shared, processes: 100, attemptTime: 4 * ms, longest: 4 * ms},
-		"two processes":           {processes: 2, attemptTime: 4 * ms, longest: 4 * ms},
-		"two on a slow store":     {processes: 2, attemptTime: time.Second, longest: maxBackoff},
+		"the holder":              {processes: 100, position: 0, attemptTime: 4 * ms, longest: minBackoff},
+		"the first waiter":        {processes: 100, position: 1, attemptTime: 4 * ms, longest: maxBackoff},
+		"the last waiter":         {processes: 100, position: last, attemptTime: 4 * ms, longest: maxBackoff + 400*ms},
+		"a crowd on a slow store": {processes: 100, position: last, attemptTime: time.Second, longest: maxBackoff + maxCrowdBackoff},
+		"two processes":           {processes: 2, position: last, attemptTime: 4 * ms, longest: maxBackoff + 8*ms},
+		"two on a slow store":     {processes: 2, position: last, attemptTime: time.Second, longest: maxBackoff + 2*backoffPerRival},
+		"a new reader":            {mode: lease.Shared, processes: 100, position: last, attemptTime: 4 * ms, longest: maxBackoff},
+		"the holder of a slot":    {mode: lease.Permit, processes: 100, position: 0, attemptTime: 4 * ms, longest: maxBackoff},
 	} {
 		var q lease.Queue
-		var last lease.Standing
 		for i := range claims {
 			c := claim(long)
 			c.Mode = tt.mode
+			c.Slots = 2
 			c.Owner.PID = i % tt.processes
-			var err error
-			last, err = q.Join(c, time.Now())
+			_, err := q.Join(c, time.Now())
 			must(t, err)
 		}
+		var b backoff
+		standing := q.Standing(q.Claims[tt.position].ID, q.Now)
+		b.record(&q, [][]driver.Outcome{{{Standing: standing}}}, tt.position == 0)
 		var longest time.Duration
 		for range 200 {
-			var b backoff
-			b.countRivals(&q, [][]driver.Outcome{{{Standing: last}}}, tt.holds)
 			longest = max(longest, b.next(tt.attemptTime))
 		}
-		if longest > minBackoff+tt.longest || longest < tt.longest/2 {
-			t.Errorf("%s: the first pause is up to %v, want %v", title, longest, tt.longest)
+		if longest > tt.longest || longest < tt.longest*3/4 {
+			t.Errorf("%s: the pause is up to %v, want %v", title, longest, tt.longest)
 		}
 	}
 }
@@ -102,12 +73,14 @@ func TestCrowdThatArrivesTogetherJoinsWithFewWrites(t *testing.T) {
 		const processes = 48
 		d := newDatabase()
 		var joins sync.WaitGroup
-		for range processes {
+		for process := range processes {
+			c := claim(long)
+			c.Owner.PID = process
 			s := newStore(t, reservingDatabase{d})
 			joins.Go(func() {
 				ctx, cancel := context.WithTimeout(t.Context(), lease.CallTimeout)
 				defer cancel()
-				if _, err := s.Join(ctx, name, claim(long)); err != nil {
+				if _, err := s.Join(ctx, name, c); err != nil {
 					t.Error(err)
 				}
 			})
@@ -121,24 +94,33 @@ func TestCrowdThatArrivesTogetherJoinsWithFewWrites(t *testing.T) {
 
 // The crowd writes several times during each attempt of the distant client, which cannot succeed by
 // backing off.
-func TestDistantClientIsServedSoonByABusySemaphore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		near := newDatabase()
-		options := redlatch.Options{Slots: 30}
-		c := &crowd{processes: 24, callers: 1, options: options, hold: 300 * ms}
-		defer c.start(t, reservingDatabase{near})()
-		far := &database{memory: near.memory, roundTrip: 30 * ms, commit: near.commit, cores: near.cores, row: near.row}
-		locks := newLocker(t, reservingDatabase{far})
-		time.Sleep(time.Second)
-		const holds = 3
-		start := time.Now()
-		for range holds {
-			held, err := locks.Lock(t.Context(), name, options)
-			must(t, err)
-			must(t, held.Unlock())
-		}
-		if perHold := time.Since(start) / holds; perHold > 1200*ms {
-			t.Errorf("acquiring and releasing took %v", perHold)
-		}
-	})
+func TestDistantClientIsServedSoon(t *testing.T) {
+	for title, tt := range map[string]struct {
+		crowd            *crowd
+		roundTrip, limit time.Duration
+	}{
+		"free slots": {&crowd{processes: 24, callers: 1, options: redlatch.Options{Slots: 30}, hold: 300 * ms}, 8 * ms, 400 * ms},
+		"a queue":    {&crowd{processes: 16, callers: 1}, 12 * ms, 700 * ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			near := newDatabase()
+			defer tt.crowd.start(t, reservingDatabase{near})()
+			far := &database{memory: near.memory, roundTrip: tt.roundTrip, commit: near.commit, cores: near.cores, row: near.row}
+			locks := newLocker(t, reservingDatabase{far})
+			time.Sleep(time.Second)
+			const holds = 4
+			start := time.Now()
+			for range holds {
+				held, err := locks.Lock(t.Context(), name, tt.crowd.options)
+				must(t, err)
+				must(t, held.Unlock())
+				time.Sleep(50 * ms) // lets the crowd resume its writes
+			}
+			perHold := time.Since(start) / holds
+			t.Logf("%s: each hold took %v", title, perHold)
+			if perHold > tt.limit {
+				t.Errorf("%s: want at most %v", title, tt.limit)
+			}
+		})
+	}
 }

@@ -51,7 +51,7 @@ func (u *update) prepare(old reading) (*draft, error) {
 			outs[i], mustWrite = append(outs[i], out), mustWrite || write
 		}
 	}
-	u.backoff.countRivals(&r.Queue, outs, u.holds)
+	u.backoff.record(&r.Queue, outs, u.holds)
 	if u.groups != nil {
 		u.groups.contended.set(u.name, max(claimsBefore, len(r.Queue.Claims)) > 1)
 	}
