@@ -66,10 +66,13 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	}
 	s.removeClaim(name, id)
 	if unacknowledged := primary == 0 && sent; unacknowledged {
-		if wasDegraded := known != 0; wasDegraded {
-			s.undo(name, id, until)
-		} else if err := s.withdraw(ctx, name, id, until); err != nil {
-			return lease.Standing{}, err
+		joinFailed := known == 0
+		withdrawn := false
+		if joinFailed {
+			withdrawn = s.withdraw(ctx, name, id)
+		}
+		if !withdrawn {
+			s.undo(name, id, until, joinFailed)
 		}
 	}
 	return st, unconfirmed
@@ -108,45 +111,50 @@ func (s *Store) leaveUnknown(ctx context.Context, name, id string, ticket uint64
 	return primary, unconfirmed
 }
 
-// withdraw removes the claim of a failed join from the primary. Unlike undo, it finishes before the
-// process exits. It returns an error if the primary is busy, so that the caller repeats its Leave. After
-// any other failure, or if a probe has found an outage, it calls undo.
-func (s *Store) withdraw(ctx context.Context, name, id string, until lease.Instant) error {
-	var err error
-	s.withLock(func() { err = s.down })
-	if err == nil {
-		_, err = s.primary.Leave(ctx, name, id, 0, lease.Seal{})
+// withdraw removes the claim of a failed join from the primary, and reports whether it did. It does
+// not wait for a primary that has been silent, because the caller has other local locks to release.
+func (s *Store) withdraw(ctx context.Context, name, id string) bool {
+	var silent bool
+	s.withLock(func() { silent = s.probing })
+	if silent {
+		return false
 	}
-	if driver.Crowded(err) {
-		return err
-	}
-	if err != nil && !driver.Done(err) {
-		s.undo(name, id, until)
-	}
-	return nil
+	_, err := s.primary.Leave(ctx, name, id, 0, lease.Seal{})
+	return err == nil || driver.Done(err)
 }
 
 // undo removes a claim whose unacknowledged join may have reached the primary. It retries in the
 // background until the primary acknowledges or the lease expires.
-func (s *Store) undo(name, id string, until lease.Instant) {
+//
+// If the join has failed instead of falling back, the primary may be healthy, and may have granted the
+// lock. Close then waits for the first call.
+func (s *Store) undo(name, id string, until lease.Instant, joinFailed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.closed {
 		return
 	}
+	tryToSettle := func() bool {
+		if elapsed.Now() >= until {
+			return true
+		}
+		ctx, cancel := context.WithTimeout(s.ctx, s.o.Patience)
+		defer cancel()
+		_, err := s.primary.Leave(ctx, name, id, 0, lease.Seal{})
+		return err == nil || driver.Done(err)
+	}
+	delaysClose := joinFailed && s.down == nil
+	if delaysClose {
+		s.withdrawals.Add(1)
+	}
 	s.work.Go(func() {
-		for elapsed.Now() < until {
-			ctx, cancel := context.WithTimeout(s.ctx, s.o.Patience)
-			_, err := s.primary.Leave(ctx, name, id, 0, lease.Seal{})
-			cancel()
-			if err == nil || driver.Done(err) {
-				return
-			}
-			slept := elapsed.Pause(s.ctx, time.Second)
-			if !slept {
-				return
-			}
+		settled := tryToSettle()
+		if delaysClose {
+			s.withdrawals.Done()
+		}
+		for !settled && elapsed.Pause(s.ctx, time.Second) {
+			settled = tryToSettle()
 		}
 	})
 }
