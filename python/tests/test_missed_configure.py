@@ -10,7 +10,8 @@ import pages
 import redlatch
 from children import Start
 
-MESSAGE = "no store is configured"
+# Programs filter the warning by this text.
+MESSAGE = "no store is configured, so locks exclude only processes on this host: set REDLATCH_URL"
 LOG_TO_STDOUT = """
 import logging
 logging.basicConfig(stream=sys.stdout, format="%(name)s %(levelname)s %(message)s")
