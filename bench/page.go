@@ -51,6 +51,7 @@ var pageTables = []pageTable{
 		{"private", "python-memory", agentPrivate},
 		{"RSS", "python-memory", agentRSS},
 	}},
+	{manualFile, "python-overload", overloadColumns()},
 	{detailsFile, "python-crowd", crowdColumns()},
 	{detailsFile, "redis", []column{
 		{"1 goroutine, delayed: locks/s", "own-1-far", rate},

@@ -99,23 +99,28 @@ type crowdConfig struct {
 	Libraries []string
 }
 
+// startCrowd starts the store and its workers.
+func (store crowdStore) startCrowd(s server, processes int, libraries []string) ([]*child, error) {
+	p, err := currentPython()
+	if err != nil {
+		return nil, err
+	}
+	t, end := servertest.Alone()
+	s.atEnd(end)
+	return p.start(s, processes, crowdWorker, crowdConfig{URL: store.start(t), Libraries: libraries})
+}
+
 func (store crowdStore) scenario(few, many int) scenario {
 	columns := []metric{fewPatient, manyPatient, wait300ms, wait100ms, shortWaitRatio, manyLongest, errorShare, failed}
 	return scenario{columns: columns, base: store.client(ours), maxRounds: 3, open: func(s server) (all []contender, err error) {
-		p, err := currentPython()
+		libraries := append([]string{ours}, store.peers...)
+		children, err := store.startCrowd(s, many, libraries)
 		if err != nil {
 			return nil, err
 		}
-		t, end := servertest.Alone()
-		s.atEnd(end)
-		config := crowdConfig{URL: store.start(t), Libraries: append([]string{ours}, store.peers...)}
-		children, err := p.start(s, many, crowdWorker, config)
-		if err != nil {
-			return nil, err
-		}
-		for _, library := range config.Libraries {
+		for _, library := range libraries {
 			// Waiters subscribe and prepare their statements on first use.
-			if _, err := (crowdPhase{Library: library}).run(children, 300*time.Millisecond); err != nil {
+			if _, err := briefHolds(library, 0).run(children, 300*time.Millisecond); err != nil {
 				return nil, err
 			}
 			all = append(all, contender{store.client(library), func(d time.Duration) (figures, error) {
@@ -140,7 +145,7 @@ func crowdRound(library string, few, many []*child, d time.Duration) (figures, e
 		{wait300ms, many, 300 * time.Millisecond},
 		{wait100ms, many, 100 * time.Millisecond},
 	} {
-		result, err := crowdPhase{Library: library, Wait: phase.wait}.run(phase.children, d)
+		result, err := briefHolds(library, phase.wait).run(phase.children, d)
 		if err != nil {
 			return nil, err
 		}
@@ -170,6 +175,13 @@ func longestWait(holds []timedHold) (longest time.Duration) {
 type crowdPhase struct {
 	Library string
 	Wait    time.Duration `json:",omitempty"` // 0 means no limit
+
+	Hold         time.Duration
+	LongestPause time.Duration // after each call
+}
+
+func briefHolds(library string, wait time.Duration) crowdPhase {
+	return crowdPhase{Library: library, Wait: wait, Hold: 5 * time.Millisecond, LongestPause: 20 * time.Millisecond}
 }
 
 // A crowdResult has the calls of one phase.

@@ -10,4 +10,5 @@ func TestPythonScenariosProduceFigures(t *testing.T) {
 
 func TestCrowdScenariosProduceFigures(t *testing.T) {
 	testScenarios(t, crowdScenarios(2, 3))
+	testScenarios(t, overloadScenarios(2))
 }

@@ -18,8 +18,6 @@ import redlatch
 
 NAME = "crowd"
 TTL = 30
-HOLD = 0.005
-LONGEST_PAUSE = 0.02
 POLL_INTERVAL = 0.01
 
 Release = Callable[[], object]
@@ -125,21 +123,24 @@ CONNECT = {
 }
 
 
-def run_phase(acquire: Acquire, wait: float | None, duration: int) -> dict[str, Any]:
+def run_phase(acquire: Acquire, phase: dict[str, Any], duration: int) -> dict[str, Any]:
+    wait = phase["Wait"] / 1e9 if "Wait" in phase else None
+    hold_time = phase["Hold"] / 1e9
+    longest_pause = phase["LongestPause"] / 1e9
     calls, holds, errors = 0, [], []
     end = time.monotonic_ns() + duration
-    time.sleep(random.uniform(0, LONGEST_PAUSE))  # so that the workers do not start together
+    time.sleep(random.uniform(0, longest_pause))  # so that the workers do not start together
     while (requested := time.monotonic_ns()) < end:
         calls += 1
         try:
             if release := acquire(wait):
                 hold = {"Requested": requested, "Acquired": time.monotonic_ns()}
-                time.sleep(HOLD)
+                time.sleep(hold_time)
                 holds.append(hold | {"Released": time.monotonic_ns()})
                 release()
         except redlatch.LockError as error:
             errors.append(f"{type(error).__name__}: {error}")
-        time.sleep(random.uniform(0, LONGEST_PAUSE))
+        time.sleep(random.uniform(0, longest_pause))
     return {"Calls": calls, "Holds": holds, "Errors": errors}
 
 
@@ -150,8 +151,7 @@ def main() -> None:
     print("{}", flush=True)
     for line in sys.stdin:
         phase, duration = json.loads(line), int(next(sys.stdin))
-        wait = phase["Wait"] / 1e9 if "Wait" in phase else None
-        print(json.dumps(run_phase(libraries[phase["Library"]], wait, duration)), flush=True)
+        print(json.dumps(run_phase(libraries[phase["Library"]], phase, duration)), flush=True)
 
 
 if __name__ == "__main__":
