@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redlatch/redlatch v0.0.0-20270103144156-330cf2c56c21
+	github.com/redlatch/redlatch v0.0.0-20270103172642-0faa1916dcb7
 )
 
 require (
