@@ -312,14 +312,17 @@ def test_rotating_a_redis_password(monkeypatch, restartable_redis, fleet):
         held.renew()
 
 
-def test_changing_to_a_second_postgresql_role(private_postgres_url, fleet):
+@pytest.mark.parametrize(
+    "schema", ["GRANT CREATE ON SCHEMA public TO app", "CREATE SCHEMA AUTHORIZATION app"]
+)
+def test_changing_to_a_second_postgresql_role(private_postgres_url, fleet, schema):
     server = urlsplit(private_postgres_url)
     old_url, new_url = (
         server._replace(netloc=f"{role}@{server.hostname}:{server.port}").geturl()
         for role in ("app", "app2")
     )
     with psycopg.connect(private_postgres_url, autocommit=True) as administrator:
-        administrator.execute("CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app")
+        administrator.execute(f"CREATE ROLE app LOGIN; {schema}")
         fleet.start(REDLATCH_URL=old_url)
         administrator.execute(pages.example(CONFIGURATION, "CREATE ROLE", "sql"))
         fleet.deploy(REDLATCH_URL=new_url)
