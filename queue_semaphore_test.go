@@ -100,6 +100,21 @@ func TestWindowGrowsWithTheHoldsWhileSlotsAreFree(t *testing.T) {
 	})
 }
 
+func TestBurstOfShortWaitsFillsFreeSlotsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const callers, roundTrip = 25 * window, 100 * ms
+		l := locker(t, &faultyStore{Store: memstore.New(), late: roundTrip}, redlatch.Config{})
+		var calls sync.WaitGroup
+		for range callers {
+			calls.Go(func() {
+				_, err := l.Lock(t.Context(), "x", redlatch.Options{Slots: callers, MaxWait: 3 * roundTrip})
+				mustBe(t, err, nil)
+			})
+		}
+		calls.Wait()
+	})
+}
+
 // takeTurns starts n goroutines that each hold the semaphore for a second, and sends their labels.
 func takeTurns(t *testing.T, l *redlatch.Locker, o redlatch.Options, first, n int, order chan<- int) {
 	t.Helper()
