@@ -127,8 +127,8 @@ func TestGrantThatFindsNoWaiterIsWithdrawn(t *testing.T) {
 // other waiter. The remaining claim is left without one.
 func TestClaimIsWithdrawnIfAnotherServesItsWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		o := redlatch.Options{Slots: 2 * window}
-		const ownClaims = window
+		const ownClaims = 2 * window
+		o := redlatch.Options{Slots: ownClaims}
 		withdrawn := make(chan struct{})
 		store := memstore.New()
 		l := locker(t, onJoin(store, func(ctx context.Context, n int64, send func() error) error {

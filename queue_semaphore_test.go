@@ -85,14 +85,17 @@ func TestWindowGrowsWithTheHoldsWhileSlotsAreFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const callers, roundTrip = 25 * window, 10 * ms
 		l := locker(t, &faultyStore{Store: memstore.New(), late: roundTrip}, redlatch.Config{})
-		start := time.Now()
+		all := mustLock(t, l, "x", redlatch.Options{Slots: callers, Weight: callers})
 		var calls sync.WaitGroup
 		for range callers {
 			calls.Go(func() {
 				_, err := l.Lock(t.Context(), "x", redlatch.Options{Slots: callers})
 				mustBe(t, err, nil)
 			})
+			time.Sleep(roundTrip)
 		}
+		mustUnlock(t, all)
+		start := time.Now()
 		calls.Wait()
 		if took := time.Since(start); took > 6*roundTrip {
 			t.Errorf("%d free slots were filled after %v", callers, took)
@@ -100,19 +103,29 @@ func TestWindowGrowsWithTheHoldsWhileSlotsAreFree(t *testing.T) {
 	})
 }
 
-func TestBurstOfShortWaitsFillsFreeSlotsAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const callers, roundTrip = 25 * window, 100 * ms
-		l := locker(t, &faultyStore{Store: memstore.New(), late: roundTrip}, redlatch.Config{})
-		var calls sync.WaitGroup
-		for range callers {
-			calls.Go(func() {
-				_, err := l.Lock(t.Context(), "x", redlatch.Options{Slots: callers, MaxWait: 3 * roundTrip})
-				mustBe(t, err, nil)
-			})
-		}
-		calls.Wait()
-	})
+func TestBurstFillsFreeSlotsAtOnce(t *testing.T) {
+	for _, wasFull := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			const callers, roundTrip = 25 * window, 500 * ms
+			l := locker(t, &faultyStore{Store: memstore.New(), late: roundTrip}, redlatch.Config{})
+			o := redlatch.Options{Slots: callers + 1, MaxWait: 3 * roundTrip}
+			if wasFull {
+				all := mustLock(t, l, "x", redlatch.Options{Slots: o.Slots, Weight: o.Slots})
+				got := startWaiters(t, l, 1, redlatch.Options{Slots: o.Slots})
+				time.Sleep(2 * roundTrip)
+				mustUnlock(t, all)
+				<-got
+			}
+			var calls sync.WaitGroup
+			for range callers {
+				calls.Go(func() {
+					_, err := l.Lock(t.Context(), "x", o)
+					mustBe(t, err, nil)
+				})
+			}
+			calls.Wait()
+		})
+	}
 }
 
 // takeTurns starts n goroutines that each hold the semaphore for a second, and sends their labels.
