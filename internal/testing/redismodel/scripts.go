@@ -354,6 +354,7 @@ const tooFarAhead = 100000
 // Join models join.lua.
 func (s *Server) Join(lock string, j Joining) Reply {
 	c := s.begin(lock)
+	initialTTL := c.TTL(c.Lock)
 	c.settle(j.ID)
 	highest := cmp.Or(c.counter(c.Last), c.counter(Floor))
 	c.seal, c.sealed = c.Get(c.Sealed)
@@ -460,7 +461,13 @@ func (s *Server) Join(lock string, j Joining) Reply {
 	if i < 0 && j.Age == 0 {
 		rank = waiting // even if a lost counter gave the claim an earlier position
 	}
-	return c.reply("waiting", Reply{Ticket: ticket, Room: j.Room, Prev: prev, Ahead: rank + c.holders(), Here: here})
+	r := c.reply("waiting", Reply{Ticket: ticket, Room: j.Room, Prev: prev, Ahead: rank + c.holders(), Here: here})
+	if isExclusive := c.taken && c.group == nil; isExclusive && initialTTL > 0 {
+		// The script reads the TTL only once. If it has replaced expired shares with a grant, it
+		// reports the TTL of the former key. The waiter's next poll corrects the value.
+		r.Left = initialTTL
+	}
+	return r
 }
 
 // endWait removes a queued claim for its final join.
