@@ -6,10 +6,12 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 	"testing/synctest"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -73,15 +75,34 @@ func (w *world) checkResult(c *call) {
 	tooShortForResponse := c.timeout > 0 && c.timeout <= 3*w.roundTrip
 	confirms := c.o.Confirm || (c.o.NoRenew && c.o.MaxHold > 0)
 	mayEndDuringConfirmation := confirms && took >= shortest-clockError
-	mayBeUnavailable := w.faulty || tooShortForResponse || mayEndDuringConfirmation
+	mayBeUnavailable := w.faulty || tooShortForResponse || mayEndDuringConfirmation || c.blamesAbandonedJoin()
 	if !busy && !canceled && !(unavailable && mayBeUnavailable) {
 		w.t.Errorf("%v failed after %v: %v", c, took, c.err)
 	}
 	retries := (c.process.retries || c.o.RetryFor > 0) && c.o.MaxAttempts == 0
-	failsOnOutage := unavailable && !retries
+	failsOnOutage := unavailable && !retries && !c.blamesAbandonedJoin()
 	failsOnSeal := busy && c.o.OnSeal == lease.SealFail
 	if took < shortest-clockError && !failsOnOutage && !failsOnSeal {
 		w.t.Errorf("%v gave up after %v, want at least %v: %v", c, took, shortest, c.err)
+	}
+}
+
+// blamesAbandonedJoin reports whether the call's error says that its own process's claim blocked it.
+func (c *call) blamesAbandonedJoin() bool {
+	return c.err != nil && strings.Contains(c.err.Error(), "to an earlier call")
+}
+
+// checkAbandonedJoins checks that a call blames an abandoned join only shortly after one, and that it
+// does not report an outage.
+func (w *world) checkAbandonedJoins() {
+	for _, c := range w.calls {
+		if !c.blamesAbandonedJoin() {
+			continue
+		}
+		remembered := abandonedJoinMemory + w.roundTrip // the memory starts after the withdrawal
+		if driver.Outage(c.err) || !c.process.network.abandonedBetween(c.end.Add(-remembered), c.end.Add(w.roundTrip)) {
+			w.t.Errorf("%v failed without a reason: %v", c, c.err)
+		}
 	}
 }
 

@@ -31,6 +31,7 @@ type network struct {
 	left   map[string]bool // the claims whose Leave has arrived
 	polls  []time.Time     // when a claim that polls was refused
 
+	abandoned   []time.Time   // when a join returned after its caller had given up
 	longestWait time.Duration // the longest limit of the process's calls so far
 }
 
@@ -118,6 +119,9 @@ func (n *network) Join(ctx context.Context, name string, c lease.Claim) (lease.S
 		}
 		return st, err
 	})
+	if c.Abandoned != nil && c.Abandoned() {
+		n.recordAbandonedJoin()
+	}
 	st.Asked, st.NoEffect = sent, errors.Is(err, errNotSent)
 	return st, err
 }
@@ -165,6 +169,19 @@ func (n *network) polledBetween(from, to time.Time) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.ContainsFunc(n.polls, func(at time.Time) bool { return !at.After(to) && !at.Add(n.pollPause()+n.roundTrip).Before(from) })
+}
+
+func (n *network) recordAbandonedJoin() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.abandoned = append(n.abandoned, time.Now())
+}
+
+// abandonedBetween reports whether a join returned to no caller at some time in the interval.
+func (n *network) abandonedBetween(from, to time.Time) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(n.abandoned, func(at time.Time) bool { return !at.Before(from) && !at.After(to) })
 }
 
 // upTo returns a random duration from 0 to limit.

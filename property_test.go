@@ -210,6 +210,7 @@ func (w *world) play() {
 	if !w.faulty {
 		w.checkNoIdleWait()
 		w.checkOrder()
+		w.checkAbandonedJoins()
 	}
 }
 
