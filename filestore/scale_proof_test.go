@@ -55,13 +55,13 @@ func TestTenThousandLocksAreRenewedInTime(t *testing.T) {
 	}
 	began := time.Now()
 	elapsed.Pause(t.Context(), 3*ttl)
-	lost := 0
+	var causes []error
 	for _, h := range held {
 		if !h.Valid() {
-			lost++
+			causes = append(causes, context.Cause(h.Context()))
 		}
 	}
-	if lost > 0 {
-		t.Errorf("%d of %d were lost within %v", lost, n, time.Since(began))
+	if len(causes) > 0 {
+		t.Errorf("%d of %d were lost within %v; the first: %v", len(causes), n, time.Since(began), causes[0])
 	}
 }
