@@ -385,3 +385,33 @@ def test_changing_a_schedule(monkeypatch, private_redis_url, fleet):
         pass
     edited_job = "once", "--schedule", monthly["schedule"], "--tz", "UTC", "billing"
     assert command(*edited_job, "--", "echo", "billed again") == ""
+
+
+@pytest.mark.parametrize("caller", ["python", "command"])
+def test_recording_a_success_that_was_not_recorded(
+    binary, caplog, monkeypatch, restartable_redis, caller
+):
+    monkeypatch.setenv("REDLATCH_URL", restartable_redis.url)
+    monkeypatch.setenv("PATH", os.path.dirname(binary), prepend=os.pathsep)
+    recipes.avoid_hour(0)
+    page = (golang.REPOSITORY / "docs/operations/troubleshooting.md").read_text(encoding="utf-8")
+    [record_success] = re.findall(r"^\| `NOT RECORDED`.*`(redlatch once .*)`", page, re.MULTILINE)
+
+    def run_in_python():
+        with redlatch.once("report", per="day", tz="UTC"):
+            pass
+        return caplog.text
+
+    def run_as_command():
+        return shell("redlatch once --per day --tz UTC report -- true 2>&1")
+
+    run_job = {"python": run_in_python, "command": run_as_command}[caller]
+    restartable_redis.call("ACL", "SETUSER", "default", "-@hash")
+    assert "NOT RECORDED" in run_job()
+    restartable_redis.call("ACL", "SETUSER", "default", "+@hash")
+    assert not has_succeeded(restartable_redis.url, "report")
+
+    shell(record_success.replace("NAME", "report"))
+    with pytest.raises(redlatch.AlreadyDone):
+        run_in_python()
+    assert command("once", *DAILY, "report", "--", "echo", "reported again") == ""
