@@ -68,6 +68,50 @@ func TestRetryReplacesTheConfiguredLimit(t *testing.T) {
 	})
 }
 
+// Each request gets its turn when the wait of the previous one ends, 2 ms before its own does.
+func TestLateTurnDoesNotBlameAHealthyStore(t *testing.T) {
+	for name, request := range map[string]string{
+		"cache entry": `"name":"x","after_ms":5000,"cache":true,"wait_ms":2000`,
+		"job":         `"name":"x","after_ms":5000,"wait_ms":2000`,
+	} {
+		for _, roundTrip := range []time.Duration{time.Millisecond, 3 * time.Millisecond, 70 * time.Millisecond} {
+			t.Run(name+"/"+roundTrip.String(), func(t *testing.T) {
+				withAgent(t, func(t *testing.T, f *fixture) {
+					f.rivalLock("x")
+					f.store.joinDelay.Store(int64(roundTrip))
+					var requests []int
+					for range 20 {
+						requests = append(requests, f.send("once", "%s", request))
+						time.Sleep(2 * time.Millisecond)
+					}
+					for _, id := range requests {
+						f.receive(id).fails("held")
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestHungStoreAtMostDoublesTheWaitOfALateTurn(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		const request = `"name":"x","after_ms":5000,"cache":true,"wait_ms":500`
+		f.store.joinDelay.Store(int64(time.Hour))
+		start := time.Now()
+		first := f.send("once", request)
+		time.Sleep(50 * time.Millisecond)
+		second := f.send("once", request)
+		f.receive(first).fails("unavailable")
+		if took := time.Since(start); took != 500*time.Millisecond {
+			t.Errorf("the first request failed after %v, want 500ms", took)
+		}
+		f.receive(second).fails("unavailable")
+		if took := time.Since(start) - 50*time.Millisecond; took > time.Second {
+			t.Errorf("the second request failed after %v, want at most 1s", took)
+		}
+	})
+}
+
 const fillRequest = `"name":"x","after_ms":5000,"cache":true,"wait_ms":-1`
 
 // Every load fails, so each waiter loads once.

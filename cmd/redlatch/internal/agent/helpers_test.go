@@ -18,6 +18,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -229,7 +230,9 @@ func (s *testStore) Join(ctx context.Context, name string, c lease.Claim) (lease
 	if s.joins.Add(1); s.down.Load() {
 		return lease.Standing{}, errDown
 	}
-	time.Sleep(time.Duration(s.joinDelay.Load()))
+	if delay := time.Duration(s.joinDelay.Load()); delay > 0 && !elapsed.Pause(ctx, delay) {
+		return lease.Standing{}, &driver.Fault{Err: ctx.Err()}
+	}
 	return s.Store.Join(ctx, name, c)
 }
 
