@@ -308,9 +308,7 @@ func TestCallerDeadlineDoesNotOpenBreaker(t *testing.T) {
 func TestFailedRoundIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(5)
-		for _, n := range nodes[:3] { // other claims hold a majority
-			mustJoin(t, n.now, "x")
-		}
+		claimOn(t, time.Hour, nodes[:3]...)
 		nodes[4].late = 100 * time.Millisecond
 		s := newQuorum(t, nodes)
 		st, err := s.Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: 10 * time.Second, NoWait: true})
@@ -853,21 +851,11 @@ func TestFourServersNeedThree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(4)
 		l := locker(t, nodes)
-		for _, n := range nodes[:2] {
-			mustJoin(t, n.now, "x")
-		}
-		if held, err := l.TryLock(t.Context(), "x", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
+		claimOn(t, time.Hour, nodes[:2]...)
+		if held, err := l.TryLock(t.Context(), "x", redlatch.Options{MaxWait: time.Second}); !driver.Crowded(err) {
 			t.Errorf("%v, %v: two of four servers are not a majority", held, err)
 		}
 	})
-}
-
-func mustJoin(t *testing.T, s driver.Store, name string) {
-	t.Helper()
-	st, err := s.Join(t.Context(), name, lease.Claim{ID: lease.NewID(), TTL: time.Hour})
-	if err != nil || st.State != lease.Held {
-		t.Fatalf("%v, error %v", st.State, err)
-	}
 }
 
 // A failed round's request is delayed until a later round has acquired the lock with the same ID.
@@ -877,7 +865,7 @@ func TestStaleRoundDoesNotUndoNewGrant(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			nodes := cluster(3)
 			s := newQuorum(t, nodes)
-			rivals := []lease.Claim{claimed(t, nodes[0], "x"), claimed(t, nodes[1], "x")}
+			rival := claimOn(t, time.Hour, nodes[:2]...)
 			nodes[2].set(func(n *node) { n.late = 100 * time.Millisecond })
 			c := lease.Claim{ID: lease.NewID(), TTL: time.Minute, NoWait: true}
 			join := func(want lease.State) lease.Standing {
@@ -892,7 +880,7 @@ func TestStaleRoundDoesNotUndoNewGrant(t *testing.T) {
 			join(lease.Busy) // its request to that server waits for the rollback
 			time.Sleep(150 * time.Millisecond)
 			nodes[2].set(func(n *node) { n.late = 0 })
-			if _, err := nodes[0].now.Leave(t.Context(), "x", rivals[0].ID, 0, lease.Seal{}); err != nil {
+			if _, err := nodes[0].now.Leave(t.Context(), "x", rival.ID, 0, lease.Seal{}); err != nil {
 				t.Fatal(err)
 			}
 			st := join(lease.Held) // so does this one, which succeeds
@@ -914,8 +902,7 @@ func TestGrantUnderRollbackIsNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		s := newQuorum(t, nodes)
-		rival := claimed(t, nodes[0], "x")
-		claimed(t, nodes[1], "x")
+		rival := claimOn(t, time.Hour, nodes[:2]...)
 		nodes[2].slow = 100 * time.Millisecond
 		c := lease.Claim{ID: lease.NewID(), TTL: time.Minute, NoWait: true}
 		if st, err := s.Join(t.Context(), "x", c); err != nil || st.State != lease.Busy {
@@ -934,16 +921,6 @@ func TestGrantUnderRollbackIsNotCounted(t *testing.T) {
 			t.Errorf("renewed: %v, %v", out.State, out.Err)
 		}
 	})
-}
-
-// claimed acquires the lock for another claim on one server.
-func claimed(t *testing.T, n *node, name string) lease.Claim {
-	t.Helper()
-	c := lease.Claim{ID: lease.NewID(), TTL: time.Hour, NoWait: true}
-	if st, err := n.now.Join(t.Context(), name, c); err != nil || st.State != lease.Held {
-		t.Fatalf("%v, %v", st.State, err)
-	}
-	return c
 }
 
 // late is a server with slow releases.

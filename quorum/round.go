@@ -18,10 +18,6 @@ import (
 // client with a fast clock would make all later first proposals too low.
 const maxFenceLead = time.Minute
 
-// splitGrace is how long a split vote waits for the servers that can still decide it. All rounds of a
-// Join must fit in one call, even if those servers hang.
-const splitGrace = lease.CallTimeout / (2 * maxRounds)
-
 var errBusy = errors.New("an earlier request for this claim is still in flight")
 
 // round requests the lock from all members concurrently, and ends when the vote is decided. Later
@@ -82,7 +78,10 @@ func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim, retry boo
 		return r, nil
 	case <-ctx.Done():
 		split := r.abandon()
-		return nil, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Unrecognized: split || retry}
+		if retry {
+			return nil, splitError(ctx)
+		}
+		return nil, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Unrecognized: split}
 	}
 }
 
@@ -304,13 +303,32 @@ func (r *round) step() {
 		}
 	}
 	switch state := r.vote.State(); {
-	case r.fatal != nil, state == vote.Lost:
+	case r.fatal != nil, state == vote.Lost && !r.mayFindHolder():
 		r.end(false)
 	case state == vote.Won:
 		r.end(true)
-	case r.split():
+	case state == vote.Lost, r.split():
 		time.AfterFunc(splitGrace, r.endIfSplit)
 	}
+}
+
+// mayFindHolder reports whether the pending responses can still show whether another claim has a
+// majority. The caller holds r.mu.
+func (r *round) mayFindHolder() bool {
+	if r.vote.Pending() == 0 || r.vote.Left() {
+		return false
+	}
+	blocked := r.findBlocker(new(lease.Standing))
+	return blocked < vote.Majority(len(r.s.members)) && r.mayBeMajority(blocked)
+}
+
+// mayBeMajority reports whether a claim on that many members has a majority if the members that have
+// not voted have it too. The caller holds r.mu.
+func (r *round) mayBeMajority(members int) bool {
+	n := len(r.s.members)
+	yes, no := r.vote.Answers()
+	unknown := n - yes - no
+	return members+unknown >= vote.Majority(n)
 }
 
 // split reports whether a majority has responded, but too few have granted the lock. The caller holds
@@ -325,7 +343,8 @@ func (r *round) endIfSplit() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if !r.ended && r.split() {
+	lacksMajority := r.split() || r.vote.State() == vote.Lost
+	if !r.ended && lacksMajority {
 		r.end(false)
 	}
 }
@@ -417,38 +436,43 @@ func (r *round) resolveGrant(i int) {
 }
 
 // standing returns the outcome of the round (Held, Left, Busy or Gone), or an error if there is no
-// quorum. split is true if no claim appears to have a majority. Gone means that the lock was free,
-// but the leases expired before the fence was settled.
-func (r *round) standing() (st lease.Standing, split bool, err error) {
+// quorum. The split is not nil if the state is Busy, but the blocker is not known to have a majority.
+// Gone means that the lock was free, but the leases expired before the fence was settled.
+func (r *round) standing() (lease.Standing, *split, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 
-	n := len(r.s.members)
-	yes, no := r.vote.Answers()
 	switch {
 	case r.fatal != nil:
-		return st, false, r.fatal
+		return lease.Standing{}, nil, r.fatal
 	case r.won && !r.k.held:
-		return lease.Standing{State: lease.Left, Asked: r.sentAt}, false, nil // released during the round
+		return lease.Standing{State: lease.Left, Asked: r.sentAt}, nil, nil // released during the round
 	case r.won:
-		st = lease.Standing{State: lease.Held, Ticket: r.fence, Prev: r.vote.Prev(), Asked: earliest(r.sentAt, r.responses), Lease: shortest(r.responses)}
-		return st, false, nil
+		st := lease.Standing{State: lease.Held, Ticket: r.fence, Prev: r.vote.Prev(), Asked: earliest(r.sentAt, r.responses), Lease: shortest(r.responses)}
+		return st, nil, nil
 	case r.vote.Left():
-		return lease.Standing{State: lease.Left, Asked: r.sentAt}, false, nil
+		return lease.Standing{State: lease.Left, Asked: r.sentAt}, nil, nil
 	}
+	n := len(r.s.members)
+	yes, no := r.vote.Answers()
 	tooFewResponses := yes+no < vote.Majority(n)
 	majorityIsPossible := no <= n-vote.Majority(n)
 	if no == 0 || (tooFewResponses && majorityIsPossible) {
-		return st, false, r.s.noQuorum(r.errs)
+		return lease.Standing{}, nil, r.s.noQuorum(r.errs)
 	}
-	st = lease.Standing{State: lease.Busy, Asked: r.sentAt}
-	most, others := r.findBlocker(&st)
-	if others == 0 {
-		return lease.Standing{State: lease.Gone, Asked: r.sentAt}, false, nil
+	st := lease.Standing{State: lease.Busy, Asked: r.sentAt}
+	blocked := r.findBlocker(&st)
+	switch {
+	case blocked == 0:
+		return lease.Standing{State: lease.Gone, Asked: r.sentAt}, nil, nil
+	case blocked >= vote.Majority(n):
+		return st, nil, nil
 	}
-	return st, most < vote.Majority(n) && others < n, nil
+	found := &split{mayBeHeld: r.mayBeMajority(blocked)}
+	found.blocker, found.ticket = blockerKey(st.Holder)
+	return st, found, nil
 }
 
 // earliest returns the start of the quorum's lease: the send time, unless a member that granted the
@@ -474,21 +498,17 @@ func shortest(responses []lease.Standing) time.Duration {
 }
 
 // findBlocker sets st to the holder or seal that blocks the most members. It returns how many
-// members that is, and how many rejected the claim in total.
-func (r *round) findBlocker(st *lease.Standing) (most, all int) {
+// members that is.
+func (r *round) findBlocker(st *lease.Standing) (most int) {
 	at := make(map[string][]uint64) // tickets, by holder
 	for i, a := range r.responses {
 		if a.State != lease.Busy || r.errs[i] != nil {
 			continue
 		}
-		all++
 		if a.Seal.Closed() && a.Seal.For > st.Seal.For {
 			st.Seal = a.Seal
 		}
-		key, ticket := "sealed", uint64(0)
-		if a.Holder != nil {
-			key, ticket = a.Holder.ID+"\n"+a.Holder.Foreign, a.Holder.Ticket
-		}
+		key, ticket := blockerKey(a.Holder)
 		at[key] = append(at[key], ticket)
 		if len(at[key]) > most {
 			most = len(at[key])
@@ -498,9 +518,18 @@ func (r *round) findBlocker(st *lease.Standing) (most, all int) {
 	}
 	if st.Holder != nil {
 		holder := *st.Holder
-		holder.Ticket, _ = mostFrequent(at[holder.ID+"\n"+holder.Foreign])
+		key, _ := blockerKey(&holder)
+		holder.Ticket, _ = mostFrequent(at[key])
 		st.Holder = &holder
 		st.Seal = lease.Seal{} // a seal on other members must not end a wait for this holder
 	}
-	return most, all
+	return most
+}
+
+// blockerKey identifies a holder on all members, and returns its ticket. A nil holder is a seal.
+func blockerKey(h *lease.Holder) (key string, ticket uint64) {
+	if h == nil {
+		return "sealed", 0
+	}
+	return h.ID + "\n" + h.Foreign, h.Ticket
 }
