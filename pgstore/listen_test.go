@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/redlatch/redlatch/internal/waitlist"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -120,4 +121,48 @@ func TestWaiterWithoutNotificationsPacesItsPolls(t *testing.T) {
 			t.Errorf("with notifications, the interval is %v", delay)
 		}
 	})
+}
+
+func TestWaiterPollsLessOftenForEachTurnAhead(t *testing.T) {
+	const holdAge = 160 * time.Millisecond
+	first := waitlist.NewPacer(defaultPoll).WhileStalled(holdAge)
+	for _, tt := range []struct {
+		name  string
+		ahead []lease.Claim
+		want  time.Duration
+	}{
+		{"first", nil, first},
+		{"third", []lease.Claim{claim(long), claim(long)}, 3 * first},
+		{"behind readers, who share a turn", []lease.Claim{reader(), reader(), reader()}, first},
+		{"far back", claims(20), defaultPoll},
+	} {
+		var q lease.Queue
+		start := time.Now()
+		for _, c := range append(claims(1), tt.ahead...) {
+			if _, err := q.Join(c, start); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := claim(long)
+		st, err := q.Join(c, start.Add(holdAge))
+		if err != nil {
+			t.Fatal(err)
+		}
+		res := result{pace: paceOf(&q)}
+		res.Standing = st
+		synctest.Test(t, func(t *testing.T) {
+			s := &Store{o: Options{Poll: defaultPoll}}
+			if delay := s.newWaiter("n", c.ID).pacedDelay(res); delay != tt.want {
+				t.Errorf("%s: the interval is %v, want %v", tt.name, delay, tt.want)
+			}
+		})
+	}
+}
+
+func claims(n int) []lease.Claim {
+	all := make([]lease.Claim, n)
+	for i := range all {
+		all[i] = claim(long)
+	}
+	return all
 }
