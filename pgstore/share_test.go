@@ -155,7 +155,7 @@ func TestSharedWriteReportsAndNotifiesOnlyItsWrittenRows(t *testing.T) {
 	if results[0] != (batch.Result[bool]{Done: true}) || results[1] != (batch.Result[bool]{Done: true, Value: true}) {
 		t.Errorf("the results are %+v, want a conflict and a write", results)
 	}
-	for payload := ""; payload != "unchanged"; { // the Store's own probes have no payload
+	for payload := ""; payload != "unchanged"; {
 		n, err := listener.WaitForNotification(t.Context())
 		if err != nil || n.Payload == "changed" {
 			t.Fatalf("received %+v, %v; want only the notification of the written row", n, err)
