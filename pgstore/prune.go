@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -47,10 +48,14 @@ func (p appPool) pingIdle(ctx context.Context) {
 	work.Wait()
 }
 
+// pingIdle does not wait for a ping beyond ctx. After a timeout, pgx closes the connection, but lib/pq
+// keeps reading from it. Either way, no call gets that connection.
 func (d *sqlDB) pingIdle(ctx context.Context) {
 	var work sync.WaitGroup
 	for range d.Stats().Idle {
-		work.Go(func() { _ = d.PingContext(ctx) }) // a timeout closes the connection
+		work.Go(func() {
+			_, _ = bound.Call(ctx, func() (struct{}, error) { return struct{}{}, d.PingContext(ctx) })
+		})
 	}
 	work.Wait()
 }
