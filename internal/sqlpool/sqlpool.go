@@ -3,7 +3,7 @@
 // database/sql logs in with the context of the call that needs the connection. If a login takes
 // longer than the callers wait, each of them interrupts its own, and none ever gets a connection.
 // A [Pool] lets such a login finish, and leaves the connection for a later call. It starts no login
-// that a call has not asked for.
+// that a call has not asked for, except in [Pool.Refill].
 package sqlpool
 
 import (
@@ -23,6 +23,8 @@ type Pool struct {
 	db        *sql.DB
 	tasks     *batch.Tasks
 	loggingIn atomic.Bool // a login that can outlast its caller is in flight
+
+	loginRecentUntil atomic.Int64 // a lease.Instant; see HasJustLoggedIn
 }
 
 // New returns a Pool for db. Canceling tasks interrupts its login.
@@ -38,6 +40,26 @@ func (p *Pool) Conn(ctx context.Context) (*sql.Conn, error) {
 		return p.db.Conn(ctx) // the other login may hang, so this call does not wait for it
 	}
 	return p.logIn(ctx, loginTime(stats))
+}
+
+// recentLoginFactor is how long a login remains recent, as a multiple of its duration. A login takes at
+// least two round trips, so that time covers the statements of one call.
+const recentLoginFactor = 2
+
+// HasJustLoggedIn reports whether the latest login may have taken much of a current call's time.
+func (p *Pool) HasJustLoggedIn() bool {
+	return elapsed.Now() < lease.Instant(p.loginRecentUntil.Load())
+}
+
+// Refill opens a connection in the background unless one is idle.
+func (p *Pool) Refill() {
+	p.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(p.tasks.Context(), lease.SwitchTimeout)
+		defer cancel()
+		if conn, err := p.Conn(ctx); err == nil {
+			_ = conn.Close() // returns it to the DB
+		}
+	})
 }
 
 // Usage returns the number of connections in use, and their limit or 0. It omits the login that can
@@ -76,7 +98,12 @@ func (p *Pool) logIn(ctx context.Context, minTime time.Duration) (*sql.Conn, err
 	store := p.tasks.Context()
 	results := make(chan result)
 	p.tasks.Go(func() {
+		start := elapsed.Now()
 		conn, err := p.open(ctx, minTime)
+		if err == nil {
+			took := elapsed.Now().Sub(start)
+			p.loginRecentUntil.Store(int64(elapsed.Now().Add(recentLoginFactor * took)))
+		}
 		p.loggingIn.Store(false)
 		select {
 		case results <- result{conn: conn, err: err}:

@@ -248,3 +248,35 @@ func TestUsageOmitsTheLogin(t *testing.T) {
 		}
 	})
 }
+
+func TestLoginIsRecentForTwiceItsDuration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &server{loginTime: time.Second}
+		p := newPool(t, s, 0)
+		if err := borrow(t, p, forever); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2*s.loginTime - time.Millisecond)
+		if !p.HasJustLoggedIn() {
+			t.Error("the login is no longer recent")
+		}
+		time.Sleep(time.Millisecond)
+		if p.HasJustLoggedIn() {
+			t.Error("the login is still recent")
+		}
+	})
+}
+
+func TestRefillLogsInOnlyIfNoConnectionIsIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &server{loginTime: time.Second}
+		p := newPool(t, s, 0)
+		for range 2 {
+			p.Refill()
+			time.Sleep(2 * s.loginTime)
+			if idle := p.db.Stats().Idle; idle != 1 || s.started.Load() != 1 {
+				t.Errorf("%d connections are idle after %d logins, want one of each", idle, s.started.Load())
+			}
+		}
+	})
+}
