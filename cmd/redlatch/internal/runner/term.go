@@ -38,7 +38,7 @@ func isResignCode(code int) bool {
 // stopped, if it was.
 func (s *supervisor) resigned(err error) bool {
 	if err != nil {
-		return toldToResign(s.held)
+		return toldToResign(s.held) && s.survival == "" // survivors run beside the next leader
 	}
 	return s.interrupt != nil || isResignCode(s.code)
 }
