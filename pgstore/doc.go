@@ -1,4 +1,4 @@
-// Package pgstore stores locks in PostgreSQL 10 or later.
+// Package pgstore stores locks in PostgreSQL 10 or later. Its driver, pgx, supports only 15 or later.
 //
 // One row holds the whole [lease.Queue] of a name. An update reads the row, changes the queue in Go
 // and writes the row if it is unchanged. Concurrent calls for one name share an update. Acquiring a

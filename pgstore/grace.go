@@ -11,7 +11,7 @@ import (
 // statementGrace is how long a statement may run, from its start, even if its context has ended.
 //
 // When a statement is interrupted, pgx discards the connection and sends a cancel request, which can
-// crash pgbouncer 1.18 to 1.20. A statement that takes longer is interrupted anyway, because its
+// crash pgbouncer before 1.25. A statement that takes longer is interrupted anyway, because its
 // connection may be dead. Callers do not wait for the grace period: they run their statements in the
 // background, or limit it.
 const statementGrace = time.Second
