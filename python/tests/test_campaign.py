@@ -54,6 +54,16 @@ def group(*errors):
     return combined
 
 
+def test_every_term_can_do_without_automatic_renewal(agent):
+    async def lead(_):
+        return "led"
+
+    agent.reply("acquire", OUTAGE)
+    assert elect(lambda _: "led", auto_renew=False) == "led"
+    assert agent.run(redlatch.elect_async("x", lead, auto_renew=False)) == "led"
+    assert agent.sent("acquire", "no_renew") == [True] * 3
+
+
 def test_delay_between_campaigns_doubles_up_to_five_seconds(agent):
     agent.reply("acquire", *[OUTAGE] * 8)
     assert elect(lambda _: "led") == "led"

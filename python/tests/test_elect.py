@@ -44,6 +44,18 @@ def test_resign_stops_the_leader_and_elects_the_next(start):
     assert all(int(a) < int(b) for a, b in itertools.pairwise(fences))
 
 
+@pytest.mark.proof
+@pytest.mark.unix
+@pytest.mark.parametrize("default_store", ["files", "redis"], indirect=True)
+def test_hung_leader_is_replaced_without_automatic_renewal(start):
+    source = CANDIDATE.replace("lead)", "lead, ttl=3, auto_renew=False)")
+    first = start(source.replace("lead, ttl", "lead, on_lost=lambda _: None, ttl"))  # it stays hung
+    fence = int(first.read().split()[1])
+    second = start(source)
+    assert int(second.read().split()[1]) > fence
+    assert second.read() == "stopped"
+
+
 def test_loss_cancels_an_asynchronous_leader(name):
     terms = []
 

@@ -2,11 +2,15 @@
 
 import asyncio
 import json
+import pickle
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import recipes
 import redlatch
+import scripted
 from golang import REPOSITORY
 from support import LONG, command, lose
 
@@ -71,6 +75,35 @@ def test_once_checks_the_time_zone() -> None:
     assert redlatch.once("x", per="day", tz="Europe/Berlin")(lambda: 1)() == 1
     with pytest.raises(ValueError, match="Nowhere"):
         redlatch.once("x", per="day", tz="Europe/Nowhere")(lambda: 1)()
+
+
+@pytest.mark.parametrize("window", [{"every": LONG}, {"slot": "a", "keep": LONG}])
+def test_already_done_says_how_long_a_mark_remains(window) -> None:
+    assert redlatch.mark("x", **window)
+    with pytest.raises(redlatch.AlreadyDone) as raised, redlatch.once("x", **window):
+        pass
+    assert LONG / 2 < pickle.loads(pickle.dumps(raised.value)).remaining <= LONG
+
+
+@pytest.mark.parametrize("window", [{"per": "day"}, {"schedule": "0 0 * * *"}])
+def test_already_done_says_when_a_calendar_window_ends(window) -> None:
+    """The record lasts an hour longer."""
+    recipes.avoid_hour(0)
+    with redlatch.once("x", **window):
+        pass
+    with pytest.raises(redlatch.AlreadyDone) as raised, redlatch.once("x", **window):
+        pass
+    assert raised.value.remaining == pytest.approx(-time.time() % 86400, abs=600)
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("code", ["held", "done"])
+@pytest.mark.parametrize(("fields", "remaining"), [({}, None), ({"left_ms": 41_500}, 41.5)])
+def test_remaining_time_is_the_agents(agent, code, fields, remaining) -> None:
+    agent.reply("once", scripted.error(code, **fields))
+    with pytest.raises(redlatch.LockError) as raised, redlatch.once("x", every=60):
+        pass
+    assert raised.value.remaining == remaining
 
 
 def test_mark_has_one_winner() -> None:

@@ -34,6 +34,13 @@ def test_lock_held_names_the_holder(limit: dict[str, Any]) -> None:
     assert holder.since and holder.since.tzinfo
 
 
+@pytest.mark.parametrize("default_store", ["redis"], indirect=True)
+def test_lock_held_says_how_long_the_lease_remains() -> None:
+    with redlatch.lock("x", ttl=LONG), pytest.raises(redlatch.LockHeld) as raised:
+        redlatch.acquire("x", wait=0)
+    assert raised.value.remaining and LONG / 2 < raised.value.remaining <= LONG
+
+
 def test_threads_take_turns_with_increasing_fences() -> None:
     fences = []
 
