@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
@@ -26,6 +27,82 @@ def cache_url(project, redis_url, monkeypatch):
 def test_first_example():
     args = [sys.executable, "-W", "error::UserWarning", "-c", pages.example(PAGE, "fill(")]
     assert "rendered 260000 characters" in subprocess.check_output(args, text=True)
+
+
+PRICES = """
+import redis
+
+cache = redis.Redis.from_url(os.environ["CACHE_URL"])
+
+def load_price(id):
+    price = int(Path(f"price-{id}").read_text())
+    record("price")
+    return price
+"""
+
+
+@pytest.mark.proof
+def test_celery_beat_refreshes_a_price(start, monkeypatch, private_redis_url, tmp_path):
+    def read_price():
+        reader.proceed()
+        return reader.read()
+
+    monkeypatch.setenv("CELERY_BROKER_URL", private_redis_url)
+    recipes.append("shop.py", PRICES)
+    recipes.write("prices.py", pages.example(PAGE, "celery"))
+    recipes.write("price-42", "995")
+    reader = start(f"""
+        os.chdir({str(tmp_path)!r})
+        from prices import price
+        for _ in sys.stdin:
+            say(price(42))
+    """)
+    assert read_price() == "995"
+    recipes.write("price-42", "1095")
+    with recipes.running("celery --app prices worker --beat --concurrency 1"):
+        with shop.blocked("price"):
+            until(lambda: len(shop.recorded("price")) == 2)
+            assert read_price() == "995"
+        until(lambda: not redlatch.who("prices/42@fill").holders)
+    assert read_price() == "1095"
+
+    recipes.write("price-42", "not a number")
+    task = [sys.executable, "-c", "import prices; prices.refresh_price(42)"]
+    assert "ValueError" in subprocess.run(task, capture_output=True, text=True, check=False).stderr
+    assert read_price() == "1095"
+    assert shop.recorded("price").count(reader.pid) == 1
+
+
+@pytest.mark.parametrize("is_evicted", [False, True])
+def test_generation_forgets_entries_and_their_loads(is_evicted, monkeypatch, name):
+    def load_price(id):
+        price = prices[id]
+        if price == "old" and id != "cached":
+            loading.append(id)
+            may_return.wait()
+        return price
+
+    in_flight = [1, "東京 ", "a/b"]
+    prices = dict.fromkeys(["cached", *in_flight], "old")
+    loading, may_return, recipe = [], threading.Event(), {}
+    monkeypatch.setattr(shop, "load_price", load_price, raising=False)
+    exec(pages.recipe("generations.py"), recipe)
+    price = recipe["price"]
+    with recipe["cache"] as cache, ThreadPoolExecutor(12) as pool:
+        try:
+            assert price("cached") == "old"
+            earlier = pool.map(price, in_flight)
+            until(lambda: len(loading) == len(in_flight))
+            prices.update(dict.fromkeys(prices, "new"))
+            recipe["generation"].forget()
+            if is_evicted:
+                cache.delete(f"redlatch:version:{name}/generations/prices")
+            assert set(pool.map(price, [*prices] * 3)) == {"new"}
+        finally:
+            may_return.set()
+        assert set(earlier) == {"old"}
+        prices.clear()  # a further load would fail
+        assert set(map(price, ["cached", *in_flight])) == {"new"}
 
 
 def test_fastapi_caches_models_by_search_text():

@@ -41,6 +41,7 @@ redlatch.Client(valkey.Valkey())
 redlatch.Client(valkey.asyncio.ValkeyCluster())
 
 fence: int = redlatch.elect("x", lambda held: held.fence)
+fence = redlatch.elect("x", lambda held: held.fence, auto_renew=False)
 last: int | None = redlatch.elect("x", lambda held: held.fence, stop=threading.Event())
 """
 
@@ -75,6 +76,27 @@ assert_type(Catalog().static(1), str)
 assert_type(Catalog.static(1), str)
 assert_type(redlatch.fill("d", lambda: {1}, keep=1, serializer=pickle), set[int])
 Catalog().method("1")  # type: ignore[arg-type]
+
+
+@redlatch.cached("e/{id}", keep=1)
+def price(id: int) -> float:
+    return 0
+
+
+@redlatch.cached("f/{id}", keep=1)
+async def price_async(id: int) -> float:
+    return 0
+
+
+async def refresh() -> None:
+    assert_type(price.refresh(1), float)
+    assert_type(await price_async.refresh(id=1), float)
+    assert_type(Catalog.method.refresh(Catalog(), 1), str)
+    assert_type(Catalog.of_class.refresh(Catalog, 1), str)
+    assert_type(Catalog.static.refresh(1), str)
+    assert_type(redlatch.fill("d", lambda: 1.0, keep=1, refresh=True), float)
+    assert_type(await redlatch.fill_async("d", lambda: price_async(1), keep=1, refresh=True), float)
+    price.refresh("1")  # type: ignore[arg-type]
 """
 
 # If mypy accepts this condition, it reports the unused comment.
