@@ -62,6 +62,7 @@ var usedByTests = map[string]inputs{
 	"verify/maintenance":            pythonPackage,
 	"verify/profile":                command.and(inputs{files: []string{"docs/command/cron.md", "packaging/..."}}),
 	"verify/released":               pythonPackage.and(inputs{built: []string{"internal/..."}, files: []string{"packaging/alerts.yml"}}),
+	"verify/stampede":               pythonPackage,
 	"verify/torture":                pythonPackage.and(tortureWorkers),
 	"verify/wire":                   pythonPackage,
 }
