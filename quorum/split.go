@@ -77,12 +77,12 @@ func (h *splitHistory) pause(ctx context.Context, took time.Duration) time.Durat
 	if hasChanged := h.count > 1 && h.repeats == 1; hasChanged {
 		jitter = max(jitter, roundsPerJitter*took)
 	}
-	rounds := time.Duration(max(h.count, 1))
-	jitter = min(rounds*jitter, maxJitter)
+	rounds := max(h.count, 1)
+	jitter = min(time.Duration(rounds)*jitter, maxJitter)
 	if deadline, ok := ctx.Deadline(); ok {
 		jitter = min(jitter, max(time.Until(deadline)-took, minJitter))
 	}
-	return rounds*minPause + rand.N(jitter)
+	return time.Duration(rounds)*minPause + rand.N(jitter)
 }
 
 // splitError returns the error of a call that has ended between or during the rounds after a split
