@@ -105,18 +105,41 @@ func TestHelpOpensWithSummaryAndExample(t *testing.T) {
 	}
 }
 
+func TestHelpFitsIn80Columns(t *testing.T) {
+	t.Parallel()
+	// A crontab has no continuation lines.
+	const crontabExample = "  redlatch once --schedule '0 2 * * *' --tz Europe/Berlin nightly/report -- ./report.sh"
+	pages := make(map[string]string)
+	for _, cmd := range withDescendants(newRoot()) {
+		pages[cmd.CommandPath()] = help.Page(cmd)
+	}
+	for _, topic := range help.Topics {
+		pages[topic.Name] = topic.Page()
+	}
+	for name, page := range pages {
+		for line := range strings.SplitSeq(page, "\n") {
+			if len(line) > 80 && line != crontabExample {
+				t.Errorf("the help for %s has a line of %d columns: %q", name, len(line), line)
+			}
+		}
+	}
+}
+
 func TestHelpExamplesParse(t *testing.T) {
 	t.Parallel()
 	var (
 		word    = regexp.MustCompile(`'[^']*'|"[^"]*"|[^\s'"|&;<>()]+`)
 		call    = regexp.MustCompile(`redlatch((?: (?:` + word.String() + `))+)`)
 		comment = regexp.MustCompile(`(?m)(^| +)# .*`)
+
+		continuation = regexp.MustCompile(` \\\n +`)
 	)
 	for _, cmd := range withDescendants(newRoot()) {
 		if out, err := exec.Command("bash", "-n", "-c", cmd.Example).CombinedOutput(); err != nil {
 			t.Errorf("the examples of %s are not valid shell: %v: %s", cmd.CommandPath(), err, out)
 		}
-		for line := range strings.Lines(strings.TrimSpace(comment.ReplaceAllString(cmd.Example, ""))) {
+		joined := continuation.ReplaceAllString(cmd.Example, " ")
+		for line := range strings.Lines(strings.TrimSpace(comment.ReplaceAllString(joined, ""))) {
 			calls := call.FindAllStringSubmatch(line, -1)
 			if len(calls) == 0 && line != "\n" {
 				t.Errorf("%s: %q does not run redlatch", cmd.CommandPath(), line)

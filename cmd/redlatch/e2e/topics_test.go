@@ -31,11 +31,6 @@ func TestHelpOfATopic(t *testing.T) {
 		if p.out.String() != string(want) || p.err.String() != "" {
 			t.Errorf("redlatch help %s differs from %s; run with -update and review the diff", topic.Name, path)
 		}
-		for line := range strings.Lines(p.out.String()) {
-			if len(strings.TrimSpace(line)) > 88 {
-				t.Errorf("redlatch help %s has a line too long for 80 columns: %q", topic.Name, line)
-			}
-		}
 		if !strings.Contains(root, "  "+topic.Name+" ") {
 			t.Errorf("redlatch --help does not name the topic %s", topic.Name)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
@@ -57,18 +55,20 @@ redlatch ls '*/report'                  # names that match a pattern
 redlatch ls --older-than 1h --sort age  # find stuck jobs
 redlatch ls --scan                      # include other libraries' Redis locks
 redlatch ls --json | jq -r '.locks[].name'`,
-		Long: `List the locks in use, or those whose names start with PREFIX or match PATTERN (*, ? and
-[a-z]). A lock is shown only if it matches every filter.
+		Long: `List the locks in use, or those whose names start with PREFIX or match PATTERN
+(*, ? and [a-z]). A lock is shown only if it matches every filter.
 
-The states are ` + strings.Join(inventory.States, ", ") + `. Marks and records of past
-once runs appear as sealed, and --limit omits them first. For a command run by redlatch,
-PID is the redlatch process. Long names are shortened unless you use -o wide or -o name.
-Active pauses follow the locks, unless you filter by state, owner, host or age.
+The states are ` + strings.Join(inventory.States, ", ") + `. Marks and records
+of past once runs appear as sealed, and --limit omits them first. For a
+command run by redlatch, PID is the redlatch process. A narrow terminal
+shortens or omits some columns, and a pipe or a file receives long names
+shortened. -o wide shows everything in full. Active pauses follow the locks,
+unless you filter by state, owner, host or age.
 
-A lock acquired within the last second may be missing. Redis locks taken by other
-libraries are listed only with --scan, which treats every string key under the lock
-prefix as a lock. redlatch who NAME shows both kinds. To list converted redis-py locks,
-add ?prefix= to the store URL.`,
+A lock acquired within the last second may be missing. Redis locks taken by
+other libraries are listed only with --scan, which treats every string key
+under the lock prefix as a lock. redlatch who NAME shows both kinds. To list
+converted redis-py locks, add ?prefix= to the store URL.`,
 		Annotations: map[string]string{help.CommonKey: "state older-than sort output", help.ExitCodesKey: help.QueryCodes},
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
@@ -170,20 +170,20 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 		}
 	case len(found.Locks) == 0:
 		printPauses(a, "", o.selectPauses(pauses), effects)
-		a.Infof("%s on %s", o.emptyText(len(found.Unread) > 0), store)
+		a.Summaryf("%s on %s", o.emptyText(len(found.Unread) > 0), store)
 		if a.IsRedis && !a.Scan {
-			a.Infof("locks taken by other libraries are not listed; use --scan to find them")
+			a.Summaryf("locks taken by other libraries are not listed; use --scan to find them")
 		}
 		if _, hasKeyFormat := a.StoreURL.Keys(); a.IsRedis && !hasKeyFormat {
-			a.Infof("to list converted redis-py locks, add ?prefix= to the store URL")
+			a.Summaryf("to list converted redis-py locks, add ?prefix= to the store URL")
 		}
 	default:
 		printTable(a, found.Locks, effects, o.format == formatWide, locks)
 		printPauses(a, "\n", o.selectPauses(pauses), effects)
-		a.Infof("%s   %s   read in %s", totals(found.Locks, locks), store, duration.Format(time.Since(began)))
+		a.Summaryf("%s   %s   read in %s", totals(found.Locks, locks), store, duration.Format(time.Since(began)))
 	}
 	if found.More {
-		a.Infof("the list is truncated; raise --limit to see more")
+		a.Summaryf("the list is truncated; raise --limit to see more")
 	}
 	for _, err := range found.Unread {
 		a.Warnf("not in the list: %s", unreadText(err))
@@ -192,8 +192,7 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 }
 
 func list(a *app.App, ctx context.Context, locks *redlatch.Locker, o inventory.Options) (inventory.Result, error) {
-	onTerminal := a.Stderr == os.Stderr && console.IsTerminal(os.Stderr)
-	if onTerminal && a.WantsLiveOutput() {
+	if a.WantsLiveOutput() {
 		update, erase := a.ShowProgress()
 		defer erase()
 		o.Progress = update

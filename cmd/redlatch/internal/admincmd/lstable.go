@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
@@ -16,12 +15,28 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func printTable(a *app.App, found []inventory.Lock, effects map[string]jobstate.Effect, wide bool, locks *redlatch.Locker) {
-	head := "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tNOTE"
+// newLockTable returns a table without rows. A wide table shows every cell in full on any terminal.
+func newLockTable(wide bool) *view.Table {
 	if wide {
-		head = "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tHOST\tCOMMAND\tLABELS\tNOTE"
+		return &view.Table{
+			Heading: []string{"NAME", "STATE", "HOLDER", "PID", "AGE", "TTL LEFT", "FENCE", "WAIT", "HOST", "COMMAND", "LABELS", "NOTE"},
+			Name:    "NAME",
+			Movable: []string{"NOTE", "LABELS", "COMMAND", "HOST", "FENCE", "PID", "HOLDER"},
+			States:  []string{"STATE"},
+		}
 	}
-	rows := [][]string{strings.Split(head, "\t")}
+	return &view.Table{
+		Heading:     []string{"NAME", "STATE", "HOLDER", "PID", "AGE", "TTL LEFT", "FENCE", "WAIT", "NOTE"},
+		Name:        "NAME",
+		Shortenable: []string{"HOLDER", "NOTE"},
+		Optional:    []string{"FENCE", "PID", "NOTE", "WAIT", "AGE"},
+		States:      []string{"STATE"},
+	}
+}
+
+func printTable(a *app.App, found []inventory.Lock, effects map[string]jobstate.Effect, wide bool, locks *redlatch.Locker) {
+	screen := a.Screen()
+	table := newLockTable(wide)
 	for _, l := range found {
 		cells := append(row(l), "-")
 		if n, known := queued(locks, l); known {
@@ -30,15 +45,15 @@ func printTable(a *app.App, found []inventory.Lock, effects map[string]jobstate.
 		if effects[jobName(l)].Pause != nil {
 			cells[stateColumn] += ",paused"
 		}
-		if !wide {
+		if !wide && !screen.Terminal {
 			cells[0] = shorten(cells[0])
 		}
 		if wide {
 			cells = append(cells, wideCells(&l.Queue)...)
 		}
-		rows = append(rows, append(cells, note(&l.Queue)))
+		table.Rows = append(table.Rows, append(cells, note(&l.Queue)))
 	}
-	fmt.Fprint(a.Stdout, view.Align(rows))
+	fmt.Fprint(a.Stdout, table.Format(screen))
 }
 
 // printPauses lists rules, and the jobs that they do not stop.
@@ -46,14 +61,14 @@ func printPauses(a *app.App, separator string, rules jobstate.Pauses, effects ma
 	if len(rules) == 0 {
 		return
 	}
-	fmt.Fprint(a.Stdout, separator+view.PauseTable(rules))
+	fmt.Fprint(a.Stdout, separator+view.PauseTable(a.Screen(), rules))
 	ignoring := slices.DeleteFunc(slices.Sorted(maps.Keys(effects)), func(job string) bool { return effects[job].Ignored == nil })
 	if len(ignoring) > 0 {
 		a.Infof("these pauses do NOT stop %s; for the reason, run %s", namesText(ignoring), a.Command("who", ignoring[0]))
 	}
 }
 
-// shorten elides the middle of a long name so that the other columns stay on screen.
+// shorten elides the middle of a long name in a pipe or a file, where the width is unknown.
 func shorten(name string) string {
 	const limit, end = 60, 20
 	runes := []rune(name)

@@ -30,18 +30,20 @@ func Wait(a *app.App) *cobra.Command {
 		Example: `redlatch wait deploy && echo free
 redlatch wait --timeout 10m deploy || echo "still busy"
 redlatch pause nightly/ --for 2h && redlatch wait nightly/`,
-		Long: `Wait for a job to finish, or for all jobs under a prefix, for example before maintenance.
+		Long: `Wait for a job to finish, or for all jobs under a prefix, for example before
+maintenance.
 
-wait polls the lock, backing off to once per second, until it is free and no once job is
-running as NAME@PERIOD. With --shared or --slots, it waits until redlatch run could
-acquire the lock with the same flags.
+wait polls the lock, backing off to once per second, until it is free and no
+once job is running as NAME@PERIOD. With --shared or --slots, it waits until
+redlatch run could acquire the lock with the same flags.
 
-With PREFIX/ or --all, it waits until no matching lock is held, except by a reservation.
-Pause the jobs first, so that no others start. A leader counts as running until it resigns.
-A lock that redlatch ls does not list, such as another library's, is not awaited.
+With PREFIX/ or --all, it waits until no matching lock is held, except by a
+reservation. Pause the jobs first, so that no others start. A leader counts as
+running until it resigns. A lock that redlatch ls does not list, such as
+another library's, is not awaited.
 
-Another process may acquire the lock immediately afterward. To act only while it is free,
-use redlatch run -w.`,
+Another process may acquire the lock immediately afterward. To act only while
+it is free, use redlatch run -w.`,
 		Annotations: map[string]string{help.CommonKey: "timeout all", help.ExitCodesKey: `  0  the lock is free
  64  invalid flag, name or store URL
  69  the store is unavailable

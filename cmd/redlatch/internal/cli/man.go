@@ -22,7 +22,7 @@ func manCommand(a *app.App, root *cobra.Command) *cobra.Command {
 		Example: `redlatch man                                  # read the manual on a terminal
 redlatch man run > redlatch-run.1             # save one page
 redlatch man --dir /usr/local/share/man/man1  # install all pages`,
-		Long:        "Print the man page for redlatch or a command in roff format, or display it on a terminal.",
+		Long:        "Print the man page for redlatch or a command in roff format, or display it on\na terminal.",
 		Annotations: map[string]string{help.ExitCodesKey: "  0  success\n 64  unknown command\n 70  a page cannot be written", app.NoConfigKey: "uses no configuration"},
 		Args:        cobra.ArbitraryArgs,
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -27,14 +27,14 @@ func Root(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "redlatch COMMAND",
 		Short: "distributed locks for jobs and scripts",
-		Example: `redlatch run nightly -- ./report.sh        # run a job unless it is already running
-redlatch run -w 10m deploy -- ./deploy.sh  # wait up to ten minutes for the lock
+		Example: `redlatch run nightly -- ./report.sh        # run a job unless it is running
+redlatch run -w 10m deploy -- ./deploy.sh  # wait up to ten minutes
 redlatch who nightly                       # show the holder and the waiters
 redlatch ls                                # list all locks
 token=$(redlatch acquire deploy) || exit   # acquire a lock in a script
-redlatch help run                          # show a command's examples and flags`,
-		Long: `Run a command under a named lock, so that only one copy runs at a time. Locks are files
-on this host until you name a server, as in REDLATCH_URL=redis://host.` + help.PlatformText,
+redlatch help run                          # show a command's help`,
+		Long: `Run a command under a named lock, so that only one copy runs at a time. Locks
+are local files until you name a server, as in REDLATCH_URL=redis://host.` + help.PlatformText,
 		Annotations:       map[string]string{help.ExitCodesKey: help.AllCodes},
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -60,9 +60,9 @@ on this host until you name a server, as in REDLATCH_URL=redis://host.` + help.P
 	cmd.SetFlagErrorFunc(flags.Error)
 
 	f := cmd.PersistentFlags()
-	f.Var(&flags.Stores{Value: &a.StoreFlag}, "store", "keep locks at `URL`, such as redis://host, instead of REDLATCH_URL;\nenv:NAME reads a variable; three or more lock on a majority of servers")
+	f.Var(&flags.Stores{Value: &a.StoreFlag}, "store", "keep locks at `URL`, such as redis://host, instead of REDLATCH_URL; env:NAME reads a variable; three or more lock on a majority of servers")
 	f.Var(flags.NonEmpty{Value: &a.NamespaceFlag}, "namespace", "prefix every lock name with `NS`/")
-	f.Var(flags.NonEmpty{Value: &a.TemplateFlag}, "key-template", "build Redis keys from the template `KEY`, such as app:{name}:lock, to\nshare locks with another program")
+	f.Var(flags.NonEmpty{Value: &a.TemplateFlag}, "key-template", "build Redis keys from the template `KEY`, such as app:{name}:lock, to share locks with another program")
 	f.Var(flags.NonEmpty{Value: &a.ConfigFlag}, "config", "read `FILE` after the system and user configuration files")
 	f.Var(flags.NonEmpty{Value: &a.ProfileFlag}, "profile", "use the configuration profile `NAME`")
 	f.BoolVar(&a.JSON, "json", false, "print one JSON document")

@@ -17,7 +17,7 @@ func versionCommand(a *app.App) *cobra.Command {
 		Use:         "version",
 		Short:       "print the version and build information",
 		Example:     "redlatch version --json",
-		Long:        "Print the version of redlatch, and the Go version and platform that it was built for.",
+		Long:        "Print the version of redlatch, and the Go version and platform that it was\nbuilt for.",
 		Annotations: map[string]string{help.ExitCodesKey: "  0  always", app.NoConfigKey: "uses no configuration"},
 		Args:        flags.NoArgs,
 		RunE:        func(*cobra.Command, []string) error { return printVersion(a) },

@@ -32,16 +32,17 @@ func New(a *app.App) *cobra.Command {
 		Example: `redlatch config init --store redis://redis-1  # write a starter file
 redlatch config show --origin                 # values and their sources
 redlatch config show --origin nightly/x       # for that lock`,
-		Long: `Keep the store's URL and your default flags in a file, instead of repeating them. The
-file is optional.
+		Long: `Keep the store's URL and your default flags in a file, instead of repeating
+them. The file is optional.
 
-Precedence, from highest to lowest: flags, the environment, matching [locks] tables, the
-profile, the --config file, the user's file, the system's file, ttl= in the store's URL.
-The keys expect and expect_at record runs even if history is false. A file (up to 1 MiB):
+Precedence, from highest to lowest: flags, the environment, matching [locks]
+tables, the profile, the --config file, the user's file, the system's file,
+ttl= in the store's URL. The keys expect and expect_at record runs even if
+history is false. A file (up to 1 MiB):
 
   store     = "redis://redis-1:6379/0?password_file=/etc/redlatch/pw"
   namespace = "prod"             # prefix every lock name with prod/
-  key_template = "app:{name}:lock"  # Redis keys, unless the URL specifies them
+  key_template = "app:{name}:lock"  # Redis keys, unless the URL sets them
   require   = "distributed"      # reject stores that lock on this host only
   audit_log = "/var/log/redlatch-audit"
   [defaults]                     # flags of run and acquire, with _ for -
@@ -51,10 +52,11 @@ The keys expect and expect_at record runs even if history is false. A file (up t
   [profile.staging]              # with --profile staging
   store = "redis://staging:6379/2"
 
-Variables: REDLATCH_URL, REDLATCH_NAMESPACE, REDLATCH_KEY_TEMPLATE, REDLATCH_TTL,
-REDLATCH_WAIT, REDLATCH_OWNER, REDLATCH_LABELS (a=b,c=d), REDLATCH_AUDIT_LOG,
-REDLATCH_HISTORY, REDLATCH_EXPECT, REDLATCH_CONFIG, REDLATCH_PROFILE and REDLATCH_LOG
-(debug is -v; json prints each message as a line of JSON).`,
+Variables: REDLATCH_URL, REDLATCH_NAMESPACE, REDLATCH_KEY_TEMPLATE,
+REDLATCH_TTL, REDLATCH_WAIT, REDLATCH_OWNER, REDLATCH_LABELS (a=b,c=d),
+REDLATCH_AUDIT_LOG, REDLATCH_HISTORY, REDLATCH_EXPECT, REDLATCH_CONFIG,
+REDLATCH_PROFILE and REDLATCH_LOG (debug is -v; json prints each message as a
+line of JSON).`,
 		Annotations: map[string]string{
 			help.ExitCodesKey: "  0  success\n 64  invalid flag\n 70  internal error\n 78  the configuration is invalid",
 		},
@@ -69,7 +71,7 @@ REDLATCH_HISTORY, REDLATCH_EXPECT, REDLATCH_CONFIG, REDLATCH_PROFILE and REDLATC
 	show := &cobra.Command{
 		Use: "show [NAME]", Short: "print what is set", Example: "redlatch config show --origin nightly/report",
 		Annotations: map[string]string{help.ExitCodesKey: cmd.Annotations[help.ExitCodesKey], app.NoConfigKey: "tolerates unreadable files"},
-		Long:        "Print the settings in effect, or those for the lock NAME. Passwords are not shown.",
+		Long:        "Print the settings in effect, or those for the lock NAME.\nPasswords are not shown.",
 		Args:        flags.Optional(flags.OneName),
 		RunE:        func(_ *cobra.Command, args []string) error { return showConfig(a, strings.Join(args, ""), origin) },
 	}
@@ -83,7 +85,7 @@ REDLATCH_HISTORY, REDLATCH_EXPECT, REDLATCH_CONFIG, REDLATCH_PROFILE and REDLATC
 	}
 	init := &cobra.Command{
 		Use: "init", Short: "write a starter file", Example: "redlatch config init --store redis://redis-1\nredlatch config init --config /etc/redlatch/config.toml", Args: flags.NoArgs,
-		Long:        "Write the user's file, or the --config file, with the URL from --store. Without --store,\nlocks stay in files on this host.\n\nAn existing file is not overwritten.",
+		Long:        "Write the user's file, or the --config file, with the URL from --store.\nWithout --store, locks stay in files on this host.\n\nAn existing file is not overwritten.",
 		Annotations: map[string]string{help.CommonKey: "store config", help.ExitCodesKey: "  0  success\n 64  invalid flag\n 78  the file exists or cannot be written", app.NoConfigKey: "creates the configuration"},
 		RunE:        func(*cobra.Command, []string) error { return initConfig(a) },
 	}

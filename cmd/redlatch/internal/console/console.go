@@ -24,6 +24,8 @@ type Console struct {
 	Verbose bool
 	jsonLog bool // messages are lines of JSON
 
+	directStderr io.Writer // Stderr without the wrapper of UseAsyncStderr
+
 	mu sync.Mutex // serializes messages
 
 	hiddenMu  sync.Mutex
@@ -33,7 +35,7 @@ type Console struct {
 
 // New returns a Console with default settings.
 func New(stdout, stderr io.Writer) *Console {
-	return &Console{Stdout: &Output{w: stdout}, Stderr: stderr}
+	return &Console{Stdout: &Output{w: stdout}, Stderr: stderr, directStderr: stderr}
 }
 
 // Prefix starts each message that is not JSON.
@@ -62,6 +64,16 @@ func (c *Console) SetLogFormat(text string) error {
 
 // Infof prints a message unless -q or --json is set.
 func (c *Console) Infof(format string, args ...any) { c.logUnlessQuiet("info", format, args...) }
+
+// Summaryf is like Infof, but wraps the message on a terminal. The message must not suggest a
+// command, because a line break would spoil a copy of it.
+func (c *Console) Summaryf(format string, args ...any) {
+	text := c.Redact(fmt.Sprintf(format, args...))
+	if screen := screenOf(c.directStderr); screen.Terminal && !c.jsonLog {
+		text = strings.TrimSuffix(strings.TrimPrefix(screen.Wrap(Prefix, "  ", text), Prefix), "\n")
+	}
+	c.Infof("%s", text)
+}
 
 // Debugf is like Infof, but also requires -v.
 func (c *Console) Debugf(format string, args ...any) {

@@ -51,7 +51,7 @@ func TestProgressIsThrottledAndErased(t *testing.T) {
 		update(2, 9)
 		update(3, 9)
 		erase()
-		if got, want := stderr.String(), EraseLine+"redlatch: read 2 of 9 locks"+EraseLine; got != want {
+		if got, want := stderr.String(), disableWrap+EraseLine+"redlatch: read 2 of 9 locks"+enableWrap+EraseLine; got != want {
 			t.Errorf("stderr = %q, want %q", got, want)
 		}
 	})

@@ -21,13 +21,15 @@ type Sharing struct {
 
 // SharingHelp describes those flags.
 const SharingHelp = `
---shared allows any number of shared holders and excludes exclusive ones. --slots N
-allows N holders at a time. All users of a name must specify the same N; a mismatch is a
-usage error (exit code 64) while the name is in use. For both kinds of lock, the fence
-gives only the order of arrival and cannot protect a resource.
+--shared allows any number of shared holders and excludes exclusive ones.
+--slots N allows N holders at a time. All users of a name must specify the
+same N; a mismatch is a usage error (exit code 64) while the name is in use.
+For both kinds of lock, the fence gives only the order of arrival and cannot
+protect a resource.
 
-For a limit that changes, such as 8, use --slots 1000000 --weight $((1000000 / 8)). This
-is exact for limits up to 1000. While users disagree, the higher limit is never exceeded.`
+For a limit that changes, such as 8, use --slots 1000000 --weight
+$((1000000 / 8)). This is exact for limits up to 1000. While users disagree,
+the higher limit is never exceeded.`
 
 // AddFlags defines --shared, --slots and --weight.
 func (s *Sharing) AddFlags(f *pflag.FlagSet) {

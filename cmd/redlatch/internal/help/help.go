@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 )
 
 // Annotations of a command.
@@ -32,6 +34,13 @@ func Group(f *pflag.FlagSet, name string, flags ...string) {
 		}
 	}
 }
+
+// screen is the terminal that every page fits. Flags are wrapped to it here, and other text is
+// wrapped in the source.
+var screen = view.Screen{Terminal: true, Width: 80}
+
+// flagWidth is the number of columns before the description of a flag.
+const flagWidth = 32
 
 // Page returns the --help text for cmd. The first paragraph of cmd.Long opens the page, and the
 // others end it.
@@ -93,10 +102,7 @@ func writeFlag(b *strings.Builder, f *pflag.Flag) {
 	if value != "" {
 		left += " " + value
 	}
-	for line := range strings.SplitSeq(about, "\n") {
-		fmt.Fprintf(b, "%-31s %s\n", left, line)
-		left = ""
-	}
+	b.WriteString(screen.Wrap(view.Pad(left+" ", flagWidth), view.Pad("", flagWidth), about))
 }
 
 // Exit code lists that several commands share.
@@ -117,6 +123,7 @@ const (
  78  the configuration is invalid
  79  the lock was lost; the command was stopped if it was still running
 124  --max-runtime was exceeded
-126  the command cannot be run; 127: it was not found (the lock is not acquired)
+126  the command cannot be run; 127: it was not found (the lock is not
+     acquired)
 128+n  signal n terminated the command or interrupted the wait`
 )

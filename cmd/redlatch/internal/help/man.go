@@ -89,7 +89,7 @@ func writeManFlag(b *strings.Builder, f *pflag.Flag) {
 	if value != "" {
 		term += " \\fI" + escape(value) + "\\fR"
 	}
-	fmt.Fprintf(b, ".TP\n%s\n%s\n", term, escape(strings.ReplaceAll(about, "\n", " ")))
+	fmt.Fprintf(b, ".TP\n%s\n%s\n", term, escape(about))
 }
 
 // verbatim writes text without filling lines.

@@ -4,21 +4,21 @@ package jobcmd
 
 // runPlatform is the platform-specific help for run.
 const runPlatform = `
-The command runs in its own process group. redlatch forwards TERM, INT, HUP, QUIT, ABRT,
-USR1, USR2, WINCH, CONT, ILL, TRAP, BUS, FPE, SEGV, SYS and, on a terminal, TSTP. To stop
-the command, it sends the group TERM, then KILL after the grace period and before the
-lease expires. Processes still in the group half a second after the command exits are
-stopped in the same way, with a warning, unless --wait-background is set. Use setsid for
-a process that must outlive the lock.
+The command runs in its own process group. redlatch forwards TERM, INT, HUP,
+QUIT, ABRT, USR1, USR2, WINCH, CONT, ILL, TRAP, BUS, FPE, SEGV, SYS and, on a
+terminal, TSTP. To stop the command, it sends the group TERM, then KILL after
+the grace period and before the lease expires. Processes still in the group
+half a second after the command exits are stopped in the same way, with a
+warning, unless --wait-background is set. Use setsid for a process that must
+outlive the lock.
 
-A guard process, rl-guard, runs between redlatch and the command. If redlatch is killed
-(even by SIGKILL) or suspended (SIGSTOP, Ctrl-Z), the guard stops the command before the
-lease expires.
+A guard process, rl-guard, runs between redlatch and the command. If redlatch
+is killed (even by SIGKILL) or suspended (SIGSTOP, Ctrl-Z), the guard stops
+the command before the lease expires.
 ` + runSystem
 
 // electPlatform is the platform-specific help for elect.
 const electPlatform = ""
 
 // electGuard describes what stops a leader's command if redlatch cannot.
-const electGuard = `If redlatch is killed or stalls, a guard process stops the
-command in time.`
+const electGuard = `If redlatch is killed or stalls, a guard process stops the command in time.`

@@ -25,8 +25,8 @@ func Renew(a *app.App) *cobra.Command {
 		Example: `redlatch renew --ttl 10m deploy "$token" || exit
 redlatch renew deploy                    # with the token in REDLATCH_TOKEN
 echo "$token" | redlatch renew deploy -  # with the token on standard input`,
-		Long: `Keep the lock for --ttl from now. If renew reports that the lock is lost, stop the work
-that it protects.
+		Long: `Keep the lock for --ttl from now. If renew reports that the lock is lost, stop
+the work that it protects.
 
 ` + tokenText + `
 A lease is never shortened, and a lost lock is never reacquired.`,

@@ -22,9 +22,10 @@ const maxTokenLine = 64 << 10
 const (
 	envToken = "REDLATCH_TOKEN"
 
-	tokenText = `TOKEN is the secret printed by redlatch acquire. Other users on the host can see command
-arguments, so prefer REDLATCH_TOKEN, or pass - to read it from standard input. The last
-fallback is REDLATCH_LEASE, which redlatch run and acquire --export set.
+	tokenText = `TOKEN is the secret printed by redlatch acquire. Other users on the host can
+see command arguments, so prefer REDLATCH_TOKEN, or pass - to read it from
+standard input. The last fallback is REDLATCH_LEASE, which redlatch run and
+acquire --export set.
 `
 )
 

@@ -15,7 +15,7 @@ const hasShellFlag = false
 // describeFlags adapts the help of run's flags to the platform.
 func describeFlags(f *pflag.FlagSet) {
 	for name, usage := range map[string]string{
-		"on-lost":     "take `ACTION` if the lock is lost: term (default; Ctrl-Break, then kill\nafter --grace), kill, or warn (keep running)",
+		"on-lost":     "take `ACTION` if the lock is lost: term (default; Ctrl-Break, then kill after --grace), kill, or warn (keep running)",
 		"signal-map":  "not supported on Windows",
 		"shell":       "ignored: -c always uses cmd.exe",
 		"no-guard":    "ignored: Windows has no guard process",

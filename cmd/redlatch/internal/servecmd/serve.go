@@ -21,20 +21,21 @@ func New(a *app.App) *cobra.Command {
 		Example: `redlatch serve --demo                             # try it with sample jobs
 redlatch serve                                    # read-only, for this host
 redlatch serve --listen :9746 --token-file token  # accept other hosts
-redlatch serve --allow-write --token-file token   # allow changes, such as pauses`,
-		Long: `Serve a dashboard of locks, jobs and the audit trail at /, and metrics at /metrics.
-Print the URL and run until interrupted.
+redlatch serve --allow-write --token-file token   # allow pauses and breaks`,
+		Long: `Serve a dashboard of locks, jobs and the audit trail at /, and metrics at
+/metrics. Print the URL and run until interrupted.
 
-The store is read in the background, so viewers add no load to it, and serve keeps
-running while it is unavailable.
+The store is read in the background, so viewers add no load to it, and serve
+keeps running while it is unavailable.
 
---allow-write, --allow-host and any address other than loopback require a token of at
-least 16 characters, from --token-file or ` + envToken + `. Browsers sign in
-with it, and Prometheus sends it as a bearer token. Use a reverse proxy for TLS.
+--allow-write, --allow-host and any address other than loopback require a
+token of at least 16 characters, from --token-file or ` + envToken + `.
+Browsers sign in with it, and Prometheus sends it as a bearer token. Use a
+reverse proxy for TLS.
 
-A hold is unusually long after --long-hold or, for a job whose history has at least
-five successful runs, after three times their median (at least 5m). Leaders and
-reservations are exempt.`,
+A hold is unusually long after --long-hold or, for a job whose history has at
+least five successful runs, after three times their median (at least 5m).
+Leaders and reservations are exempt.`,
 		Annotations: map[string]string{help.CommonKey: "demo listen token-file allow-write", help.ExitCodesKey: `  0  stopped by a signal
  64  invalid flag, token or store URL
  69  the address or the lock directory cannot be used
@@ -57,7 +58,7 @@ reservations are exempt.`,
 	f.Var(flags.NonEmpty{Value: &o.listen}, "listen", "listen on `HOST:PORT` (default "+defaultListen+"); port 0 picks one")
 	f.Var(flags.NonEmpty{Value: &o.tokenFile}, "token-file", "require the token in `FILE` for every page and for /metrics")
 	f.BoolVar(&o.allowWrite, "allow-write", false, "allow pause, resume and break from the dashboard")
-	f.StringSliceVar(&o.hosts, "allow-host", nil, "accept requests for the host `NAME`, besides localhost and IP\naddresses; may be repeated")
+	f.StringSliceVar(&o.hosts, "allow-host", nil, "accept requests for the host `NAME`, besides localhost and IP addresses; may be repeated")
 	f.Var(flags.NonEmpty{Value: &o.basePath}, "base-path", "serve under `PATH`, for a proxy that does not remove its prefix")
 	f.Var(flags.Duration{Value: &o.refresh, Warnings: &warnings}, "refresh", "wait `DUR` between reads of the store (default 5s)")
 	f.Var(flags.Duration{Value: &o.longHold, Warnings: &warnings}, "long-hold", "report a hold as unusually long after `DUR` (default 1h)")

@@ -18,7 +18,10 @@ func TestSealTextOmitsEmptyReason(t *testing.T) {
 }
 
 func TestTableAlignsWideCharacters(t *testing.T) {
-	got := Table([]string{"JOB", "BY"}, [][]string{{"对账/日报", "张三"}, {"cafe\u0301", ""}})
+	table := Table{Heading: []string{"JOB", "BY"}}
+	table.Add("对账/日报", "张三")
+	table.Add("cafe\u0301", "")
+	got := table.Format(Screen{})
 	if want := "JOB        BY\n对账/日报  张三\ncafe\u0301       -\n"; got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
