@@ -12,13 +12,14 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/flight"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/once"
 )
 
-func group(t *testing.T, store *memstore.Store, name string, o flight.Options) *flight.Group {
+func group(t *testing.T, store driver.Store, name string, o flight.Options) *flight.Group {
 	t.Helper()
 	l, err := redlatch.New(store, redlatch.Config{Owner: redlatch.Owner{Name: name}})
 	if err != nil {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/flight"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/once"
 )
@@ -395,5 +397,71 @@ func TestEndOfAForgottenLoadDoesNotStopSharingTheNextLoad(t *testing.T) {
 		if n := loads.Load(); n != 2 {
 			t.Errorf("%d loads, want 2", n)
 		}
+	})
+}
+
+// The second caller takes over when the first has withdrawn its claim, 2 ms before its own deadline.
+func TestLateTurnDoesNotBlameAHealthyStore(t *testing.T) {
+	const callers, interval, roundTrip, timeout = 2, 5 * time.Millisecond, 3 * time.Millisecond, 2 * time.Second
+	for api, lock := range map[string]string{"Group": "feed", "Cached": "feed@fill"} {
+		synctest.Test(t, func(t *testing.T) {
+			store := memstore.New()
+			rival, _ := redlatch.New(store, redlatch.Config{})
+			if _, err := rival.Lock(t.Context(), lock, redlatch.Options{NoRenew: true}); err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = rival.Close(context.Background()) }()
+			distant := hookstore.New(store, func(ctx context.Context, c hookstore.Call) error {
+				if !elapsed.Pause(ctx, roundTrip) {
+					return ctx.Err()
+				}
+				return c.Send()
+			})
+			g := group(t, distant, "host", flight.Options{})
+			do := g.Do
+			if api == "Cached" {
+				do = flight.WithCache[string](g, new(mapCache)).Do
+			}
+			var requests sync.WaitGroup
+			for i := range callers {
+				requests.Go(func() {
+					ctx, cancel := context.WithTimeout(t.Context(), timeout)
+					defer cancel()
+					_, err := do(ctx, "feed", time.Minute, loadFor(0))
+					if errors.Is(err, redlatch.ErrUnavailable) || !errors.Is(err, context.DeadlineExceeded) {
+						t.Errorf("%s: caller %d got %v, want the end of its wait", api, i, err)
+					}
+				})
+				time.Sleep(interval)
+			}
+			requests.Wait()
+		})
+	}
+}
+
+// A caller that takes over with most of its time left has given the store time to respond.
+func TestEarlyTurnReportsAHungStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout, interval = 2 * time.Second, 1900 * time.Millisecond
+		hung := hookstore.New(memstore.New(), func(ctx context.Context, c hookstore.Call) error {
+			if c.Method != "Join" {
+				return c.Send()
+			}
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		g := group(t, hung, "host", flight.Options{})
+		var requests sync.WaitGroup
+		for i := range 3 {
+			requests.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				if _, err := g.Do(ctx, "feed", time.Minute, loadFor(0)); !errors.Is(err, redlatch.ErrUnavailable) {
+					t.Errorf("caller %d got %v, want ErrUnavailable", i, err)
+				}
+			})
+			time.Sleep(interval)
+		}
+		requests.Wait()
 	})
 }
