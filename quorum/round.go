@@ -499,8 +499,12 @@ func shortest(responses []lease.Standing) time.Duration {
 
 // findBlocker sets st to the holder or seal that blocks the most members. It returns how many
 // members that is.
+//
+// The lowest ticket wins a tie. A competing claim gets a new ticket in each round, and would otherwise
+// keep a holder that is visible on as few members from being confirmed.
 func (r *round) findBlocker(st *lease.Standing) (most int) {
 	at := make(map[string][]uint64) // tickets, by holder
+	var blockerTicket uint64
 	for i, a := range r.responses {
 		if a.State != lease.Busy || r.errs[i] != nil {
 			continue
@@ -510,8 +514,10 @@ func (r *round) findBlocker(st *lease.Standing) (most int) {
 		}
 		key, ticket := blockerKey(a.Holder)
 		at[key] = append(at[key], ticket)
-		if len(at[key]) > most {
+		winsTie := len(at[key]) == most && ticket < blockerTicket
+		if len(at[key]) > most || winsTie {
 			most = len(at[key])
+			blockerTicket = ticket
 			st.Holder, st.Left = a.Holder, a.Left
 		}
 		st.Ahead = max(st.Ahead, a.Ahead)

@@ -196,6 +196,30 @@ func TestUnchangedClaimThatMayHaveAMajorityIsReportedAsTheHolder(t *testing.T) {
 	})
 }
 
+// The holder is visible on one server, and each caller in turn has the other one that responds.
+func TestCompetingCallersDoNotHideAHolderWhoseServerIsDown(t *testing.T) {
+	const callers, distance, wait = 16, time.Millisecond, 100 * time.Millisecond
+	for _, free := range []int{0, 1} {
+		synctest.Test(t, func(t *testing.T) {
+			nodes := cluster(3)
+			holder := claimOn(t, time.Minute, nodes[1-free], nodes[2])
+			nodes[2].state = refuses
+			time.Sleep(time.Second)
+			var work sync.WaitGroup
+			for range callers {
+				host := newHost(t, nodes, 2, distance)
+				work.Go(func() {
+					_, err := host.Lock(t.Context(), "x", redlatch.Options{MaxWait: wait})
+					if held, ok := errors.AsType[*redlatch.HeldError](err); !ok || held.Holder.ID != holder.ID {
+						t.Errorf("server %d is free: Lock = %v, want the holder %s", free, err, holder.ID)
+					}
+				})
+			}
+			work.Wait()
+		})
+	}
+}
+
 func TestClaimsWithoutAMajorityAreNotReportedAsAHolder(t *testing.T) {
 	const claimTTL = 20 * time.Second
 	for name, tt := range map[string]struct {
