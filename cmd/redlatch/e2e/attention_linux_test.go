@@ -14,7 +14,7 @@ import (
 func TestStoppedBackgroundWorkNeedsAttention(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	const cause = "Its background processes were stopped"
+	const cause = "It left background processes"
 	start(t, store, "once", "--history", "--slot", "monday", "-c", "sleep 1000 &", "backup").want(0)
 	wantContains(t, start(t, store, "history", "--failed", "-q").want(1).out.String(), "backup", cause)
 	serve := startExporter(t, store)

@@ -17,7 +17,7 @@ func TestStoppedBackgroundWorkIsReported(t *testing.T) {
 		t.Errorf("runs = %+v, %+v; want only the first with stopped processes", runs[0], runs[1])
 	}
 	for _, args := range [][]string{{"history"}, {"history", "x"}} {
-		wantContains(t, start(t, store, args...).want(0).out.String(), "ok, background processes stopped")
+		wantContains(t, start(t, store, args...).want(0).out.String(), "ok, left background processes")
 	}
 }
 

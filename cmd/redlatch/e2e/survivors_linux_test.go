@@ -101,6 +101,22 @@ func TestSurvivorsOfMaxRuntimeAreReportedAndKeepTheLock(t *testing.T) {
 	}
 }
 
+func TestHistoryDoesNotClaimThatBackgroundSurvivorsStopped(t *testing.T) {
+	t.Parallel()
+	store := redisURL(t)
+	p, finish := startWithoutKill(t, store, "run --history --grace 0s x", `trap "" TERM; while test -e "$0"; do sleep 0.05; done &`)
+	p.waitFor(&p.err, survivorWarning)
+	finish()
+	p.want(0)
+	for _, report := range []*proc{start(t, store, "history", "x").want(0), start(t, store, "history", "--failed", "-q").want(1)} {
+		text := report.out.String()
+		wantContains(t, text, "left background processes")
+		if strings.Contains(text, "processes stopped") || strings.Contains(text, "were stopped") {
+			t.Errorf("the history claims a stop:\n%s", text)
+		}
+	}
+}
+
 // sudo passes TERM on, so its command can be stopped although it cannot be killed.
 func TestCommandThatObeysTermIsNoSurvivor(t *testing.T) {
 	t.Parallel()

@@ -328,7 +328,7 @@ func TestJobPagesShowTheEndAndReasonOfRuns(t *testing.T) {
 func TestRunListShowsStoppedBackgroundProcesses(t *testing.T) {
 	runs := []snapshot.Run{{Fence: 2, Succeeded: true, BackgroundStopped: true}, {Fence: 1, Succeeded: true}}
 	body := get(t, handler(&snapshot.Snapshot{At: time.Now(), Jobs: []snapshot.Job{{Name: "a", Runs: runs}}}, nil), "/job?name=a")
-	if n := strings.Count(body, "Background processes were stopped"); n != 1 {
+	if n := strings.Count(body, "It left background processes"); n != 1 {
 		t.Errorf("%d runs have the note, want 1:\n%s", n, body)
 	}
 }

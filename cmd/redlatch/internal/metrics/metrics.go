@@ -150,7 +150,7 @@ func (c *collector) collectJobs(out chan<- prometheus.Metric, s *snapshot.Snapsh
 		}
 	}
 	paused.collect(out, "job_paused", "Whether the job is paused.")
-	failed.collect(out, "job_failed", "Whether the job's last finished run failed or had its background processes stopped.")
+	failed.collect(out, "job_failed", "Whether the job's last finished run failed, or redlatch tried to stop its background processes.")
 	deadline.collect(out, "job_deadline_timestamp_seconds", "When the job's next success is due.")
 	success.collect(out, "job_last_success_timestamp_seconds", "When the job's last successful run ended.")
 	duration.collect(out, "job_last_success_duration_seconds", "Duration of the job's last successful run.")

@@ -13,7 +13,7 @@ import (
 func FailureText(r *jobstate.Run) string {
 	switch reason := lease.Printable(r.Reason); {
 	case r.Outcome == jobstate.Succeeded && r.BackgroundStopped:
-		return "Its background processes were stopped; see --wait-background"
+		return "It left background processes, which redlatch tried to stop; see --wait-background"
 	case r.ExitCode != 0 && reason != "":
 		return "Exit code " + strconv.Itoa(r.ExitCode) + ": " + reason
 	case r.ExitCode != 0:
