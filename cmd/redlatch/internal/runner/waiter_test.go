@@ -106,6 +106,22 @@ func TestQuorumWarmupIsReportedOnce(t *testing.T) {
 	}
 }
 
+// --retry-start limits only the retries of an outage.
+func TestReportOfABusyStoreNamesNoRetryLimit(t *testing.T) {
+	t.Parallel()
+	var stderr strings.Builder
+	o := NewOptions()
+	w := &waiter{
+		r:          &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &o, store: &app.Store{}},
+		nextReport: time.NewTimer(time.Hour),
+		outage:     &driver.Fault{Err: errors.New("no claim has a majority"), Crowded: true},
+	}
+	w.reportOutage()
+	if got, want := stderr.String(), "still retrying"; !strings.Contains(got, want) {
+		t.Errorf("stderr = %q, want it to contain %q", got, want)
+	}
+}
+
 // cron mails any output, and a run that loses its lock reports that separately.
 func TestScheduledRunIsSilentAboutFailedRenewal(t *testing.T) {
 	t.Parallel()
