@@ -1,18 +1,14 @@
 package engine
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
-	"sync"
 	"sync/atomic"
-	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // A database is a Backend on another host. As on a row, its writes take turns, and each one that has
@@ -27,6 +23,8 @@ type database struct {
 	row    chan struct{} // locked during a write
 	down   atomic.Bool
 	writes atomic.Int64
+
+	requests atomic.Int64
 }
 
 func newDatabase() *database {
@@ -47,6 +45,7 @@ func (d *database) statement(ctx context.Context, run func(context.Context)) err
 	if d.down.Load() {
 		return &driver.Fault{Err: errors.New("connection refused")}
 	}
+	d.requests.Add(1)
 	time.Sleep(d.roundTrip / 2)
 	run(context.WithoutCancel(ctx))
 	time.Sleep(d.roundTrip / 2)
@@ -105,115 +104,59 @@ func (d reservingDatabase) Reserve(ctx context.Context, name string, version int
 	})
 }
 
-// A crowd is a number of processes whose callers acquire one lock, hold it, and pause.
-type crowd struct {
-	processes, callers int
-	options            redlatch.Options
-	timeout            time.Duration // of each call's context, or 0
-	hold               time.Duration // the default is 5 ms
-	maxPause           time.Duration // the default is 20 ms
+// A notifyingStore is a store on another host whose writes never conflict, and which notifies a waiter
+// of its grant. It is the best case of PostgreSQL, etcd and ZooKeeper.
+type notifyingStore struct {
+	driver.Store
 
-	calls, served, failed atomic.Int64 // failed omits ErrHeld
-	meter                 useMeter
+	callTime time.Duration
+	requests *atomic.Int64
 }
 
-// capacity returns how many callers can hold the lock at a time.
-func (c *crowd) capacity() int { return max(c.options.Slots, 1) / max(c.options.Weight, 1) }
+func (s notifyingStore) Close() error { return nil } // all processes share s.Store
 
-// start runs the crowd until stop is called. That also ends the calls that are waiting.
-func (c *crowd) start(t *testing.T, b Backend) (stop func()) {
-	c.meter.capacity = c.capacity()
-	ctx, cancel := context.WithCancel(t.Context())
-	var callers sync.WaitGroup
-	for process := range c.processes {
-		owner := redlatch.Owner{Name: "deploy@web-1", Host: "web-1", Command: "worker.py", PID: process + 1}
-		locks, err := redlatch.New(newStore(t, b), redlatch.Config{Owner: owner})
-		must(t, err)
-		t.Cleanup(func() { _ = locks.Close(context.Background()) })
-		for caller := range c.callers {
-			random := rand.New(rand.NewPCG(uint64(process), uint64(caller)))
-			maxPause := cmp.Or(c.maxPause, 20*time.Millisecond)
-			callers.Go(func() {
-				for elapsed.Pause(ctx, time.Duration(random.Int64N(int64(maxPause)))) {
-					c.call(ctx, t, locks)
-				}
-			})
-		}
-	}
-	return func() {
-		cancel()
-		callers.Wait()
+func (s notifyingStore) Features() driver.Features {
+	f := s.Store.Features()
+	f.ProcessOnly = false
+	return f
+}
+
+// call applies f even if the caller gives up.
+func (s notifyingStore) call(ctx context.Context, f func(context.Context) (lease.Standing, error)) (lease.Standing, error) {
+	s.requests.Add(1)
+	response := make(chan driver.Outcome, 1)
+	go func() {
+		time.Sleep(s.callTime / 2)
+		st, err := f(context.WithoutCancel(ctx))
+		time.Sleep(s.callTime / 2)
+		response <- driver.Outcome{Standing: st, Err: err}
+	}()
+	select {
+	case out := <-response:
+		return out.Standing, out.Err
+	case <-ctx.Done():
+		return lease.Standing{}, &driver.Fault{Err: ctx.Err()}
 	}
 }
 
-func (c *crowd) call(running context.Context, t *testing.T, locks *redlatch.Locker) {
-	ctx := running
-	if c.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.timeout)
-		defer cancel()
+func (s notifyingStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	return s.call(ctx, func(ctx context.Context) (lease.Standing, error) { return s.Store.Join(ctx, name, c) })
+}
+
+func (s notifyingStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	return s.call(ctx, func(ctx context.Context) (lease.Standing, error) { return s.Store.Leave(ctx, name, id, ticket, seal) })
+}
+
+func (s notifyingStore) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+	if readsOnce := rev == 0; readsOnce {
+		return s.call(ctx, func(ctx context.Context) (lease.Standing, error) { return s.Store.Wait(ctx, name, id, rev) })
 	}
-	c.calls.Add(1)
-	c.meter.add(1, 0)
-	held, err := locks.Lock(ctx, name, c.options)
-	if err != nil {
-		c.meter.add(-1, 0)
-		if !errors.Is(err, redlatch.ErrHeld) && running.Err() == nil {
-			c.failed.Add(1)
-		}
-		return
+	st, err := s.Store.Wait(ctx, name, id, rev)
+	for err == nil && st.State == lease.Waiting {
+		st, err = s.Store.Wait(ctx, name, id, st.Rev)
 	}
-	if holders := c.meter.add(0, 1); holders > c.capacity() {
-		t.Errorf("%d callers hold the lock", holders)
+	if !elapsed.Pause(ctx, s.callTime/2) {
+		return lease.Standing{}, &driver.Fault{Err: ctx.Err()}
 	}
-	c.served.Add(1)
-	elapsed.Pause(running, cmp.Or(c.hold, 5*time.Millisecond))
-	c.meter.add(-1, -1)
-	_ = held.Unlock() // it fails during an outage
-}
-
-// servedInASecond returns the number of holds in the next second.
-func (c *crowd) servedInASecond() int64 {
-	before := c.served.Load()
-	time.Sleep(time.Second)
-	return c.served.Load() - before
-}
-
-// A useMeter measures how long a lock's slots are wanted, and how long they are in use.
-type useMeter struct {
-	capacity int
-
-	mu               sync.Mutex
-	callers, holders int // callers includes the holders
-	changed          time.Time
-	wanted, used     time.Duration
-}
-
-// add changes the numbers of callers and holders, and returns the holders.
-func (m *useMeter) add(callers, holders int) int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.callers > 0 {
-		m.wanted += time.Since(m.changed) * time.Duration(min(m.callers, m.capacity))
-		m.used += time.Since(m.changed) * time.Duration(m.holders)
-	}
-	m.changed = time.Now()
-	m.callers += callers
-	m.holders += holders
-	return m.holders
-}
-
-func (m *useMeter) totals() (wanted, used time.Duration) {
-	m.add(0, 0)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.wanted, m.used
-}
-
-// useDuring returns the share of the next period's wanted time in which the slots are in use.
-func (m *useMeter) useDuring(period time.Duration) float64 {
-	wantedBefore, usedBefore := m.totals()
-	time.Sleep(period)
-	wanted, used := m.totals()
-	return float64(used-usedBefore) / float64(max(wanted-wantedBefore, 1))
+	return st, err
 }
