@@ -330,3 +330,27 @@ func TestWaiterThatLostItsPlaceKeepsTheNextOne(t *testing.T) {
 		}
 	})
 }
+
+// The wait has lasted longer than RetryFor, but the outage begins with the recheck.
+func TestFailedRecheckIsRetriedForRetryFor(t *testing.T) {
+	for title, wrap := range map[string]func(driver.Store) driver.Store{
+		"by a read": func(s driver.Store) driver.Store { return s },
+		"by a join": func(s driver.Store) driver.Store { return finalStore{Store: s} },
+	} {
+		t.Run(title, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				_, other, m := pair(t)
+				held := mustLock(t, other, "x", redlatch.Options{})
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				waiter := startLock(ctx, locker(t, wrap(m), redlatch.Config{}), redlatch.Options{RetryFor: 10 * time.Second})
+				time.Sleep(58900 * ms)
+				m.set(func(m *faultyStore) { m.down = true })
+				time.Sleep(200 * ms)
+				m.set(func(m *faultyStore) { m.down = false })
+				mustUnlock(t, held)
+				mustBe(t, (<-waiter).err, nil)
+			})
+		})
+	}
+}
