@@ -114,7 +114,7 @@ func (n *network) Join(ctx context.Context, name string, c lease.Claim) (lease.S
 		}
 		st, err := n.Store.Join(ctx, name, c)
 		n.left[c.ID] = c.Final && st.State == lease.Busy
-		if c.Polls && st.State == lease.Busy {
+		if c.Patience != nil && st.State == lease.Busy {
 			n.polls = append(n.polls, time.Now())
 		}
 		return st, err

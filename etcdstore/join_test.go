@@ -3,6 +3,7 @@
 package etcdstore
 
 import (
+	"encoding/json"
 	"sync"
 	"testing"
 	"time"
@@ -197,4 +198,53 @@ func TestPollOfQueuedClaimEntersNoBatch(t *testing.T) {
 	if st := join(t, s, "n", waiter, lease.Waiting); st.Ticket <= last.Ticket {
 		t.Errorf("a removed claim joined with ticket %d, want one above %d", st.Ticket, last.Ticket)
 	}
+}
+
+func TestRefusalOnAContendedLockOnlyReads(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	var calls rpcCounter
+	s := newStore(t, newClientWith(t, clientv3.Config{Endpoints: addrs, DialOptions: []grpc.DialOption{calls.option()}}))
+	holder := claim(long)
+	join(t, s, "n", holder, lease.Held)
+	hasty := func() lease.Claim {
+		c := claim(long)
+		c.Patience = func() (left, readTime time.Duration) { return 0, 0 }
+		return c
+	}
+	join(t, s, "n", hasty(), lease.Busy)
+	before := calls.count("Txn") + calls.count("LeaseTimeToLive")
+	join(t, s, "n", hasty(), lease.Busy)
+	if n := calls.count("Txn") + calls.count("LeaseTimeToLive") - before; n != 0 {
+		t.Errorf("the second refusal sent %d requests besides its read", n)
+	}
+
+	leave(t, s, "n", holder, lease.Held)
+	next := hasty()
+	join(t, s, "n", next, lease.Held)
+	leave(t, s, "n", next, lease.Held)
+	reads := calls.count("Range")
+	join(t, s, "n", hasty(), lease.Held)
+	if calls.count("Range") != reads {
+		t.Error("a lock that is no longer contended was read before it was acquired")
+	}
+}
+
+func TestClaimFromASlowClockDoesNotMakeTheQueueLookLate(t *testing.T) {
+	t.Parallel()
+	client := newClientWith(t, clientv3.Config{Endpoints: startEtcd(t).Addrs()})
+	s := newStore(t, client)
+	holder := claim(long)
+	key := recordKey("n", holder, join(t, s, "n", holder, lease.Held).Ticket)
+	stored := getKey(t, client, key)
+	var r record
+	check(t, json.Unmarshal(stored.Value, &r))
+	r.Joined -= time.Minute.Microseconds()
+	r.Granted = 0 // as after a wait
+	_, err := client.Put(testContext(t), key, encode(r), clientv3.WithIgnoreLease())
+	check(t, err)
+
+	next := claim(long)
+	next.Patience = func() (left, readTime time.Duration) { return 100 * time.Millisecond, 0 }
+	join(t, newStore(t, client), "n", next, lease.Waiting)
 }

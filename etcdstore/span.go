@@ -11,6 +11,8 @@ type span struct {
 	ticket  uint64
 	created int64 // creation revision of the ticket key; the span is void once that key is gone
 	free    bool  // the last join found the lock free
+
+	contended bool // the last join was queued or refused
 }
 
 // spanCache holds the spans of recently used locks. A missing entry only costs a longer scan.
@@ -30,6 +32,19 @@ func (c *spanCache) get(k keyspace) span {
 func (c *spanCache) set(k keyspace, at span) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.setLocked(k, at)
+}
+
+func (c *spanCache) setContended(k keyspace, contended bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if at := c.spans[k]; at.contended != contended {
+		at.contended = contended
+		c.setLocked(k, at)
+	}
+}
+
+func (c *spanCache) setLocked(k keyspace, at span) {
 	if c.spans == nil || len(c.spans) >= maxSpans {
 		c.spans = make(map[keyspace]span)
 	}
