@@ -3,7 +3,7 @@ module github.com/redlatch/redlatch/lockotel
 go 1.26.0
 
 require (
-	github.com/redlatch/redlatch v0.0.0-20270104054625-eed868f68d31
+	github.com/redlatch/redlatch v0.0.0-20270104155747-b01b99b73bac
 	go.opentelemetry.io/otel v1.44.0
 	go.opentelemetry.io/otel/metric v1.44.0
 	go.opentelemetry.io/otel/sdk v1.44.0

@@ -4,5 +4,5 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/redlatch/redlatch v0.0.0-20270104054625-eed868f68d31
+	github.com/redlatch/redlatch v0.0.0-20270104155747-b01b99b73bac
 )
