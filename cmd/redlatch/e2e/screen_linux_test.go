@@ -153,6 +153,11 @@ func TestListsFitTheTerminal(t *testing.T) {
 	})
 }
 
+func TestSummaryDividesNoChineseName(t *testing.T) {
+	t.Parallel()
+	wantContains(t, shownAt(t, 32, redisURL(t), "audit", chineseName), chineseName)
+}
+
 func TestDoctorFitsTheTerminal(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)

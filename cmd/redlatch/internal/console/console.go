@@ -70,7 +70,7 @@ func (c *Console) Infof(format string, args ...any) { c.logUnlessQuiet("info", f
 func (c *Console) Summaryf(format string, args ...any) {
 	text := c.Redact(fmt.Sprintf(format, args...))
 	if screen := screenOf(c.directStderr); screen.Terminal && !c.jsonLog {
-		text = strings.TrimSuffix(strings.TrimPrefix(screen.Wrap(Prefix, "  ", text), Prefix), "\n")
+		text = strings.TrimSuffix(strings.TrimPrefix(screen.WrapAtSpaces(Prefix, "  ", text), Prefix), "\n")
 	}
 	c.Infof("%s", text)
 }

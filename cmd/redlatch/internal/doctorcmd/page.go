@@ -63,9 +63,14 @@ func terminalPage(s view.Screen, findings []checkup.Finding, redact func(string)
 			heading = ""
 			indent = view.Pad("", resultWidth)
 		}
-		b.WriteString(s.Wrap(view.Pad(heading, len(indent)), indent, redact(f.Reason)))
+		b.WriteString(s.WrapAtSpaces(view.Pad(heading, len(indent)), indent, redact(f.Reason)))
 		if f.Fix != "" {
-			b.WriteString(s.WrapAround(commands, indent, indent+"  ", fixLabel(f)+printable(f.Fix)))
+			// The lines after the advice are a script, which must stay as it is to be copied.
+			advice, script, _ := strings.Cut(redact(f.Fix), "\n")
+			b.WriteString(s.WrapAround(commands, indent, indent+"  ", fixLabel(f)+lease.Printable(advice)))
+			for line := range strings.Lines(script) {
+				b.WriteString(lease.Printable(strings.TrimSuffix(line, "\n")) + "\n")
+			}
 		}
 	}
 	return b.String()

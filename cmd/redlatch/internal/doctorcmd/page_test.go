@@ -8,6 +8,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/pgstore"
 )
 
 func TestWrappingDividesNoCommandOrSecret(t *testing.T) {
@@ -27,5 +28,24 @@ func TestWrappingDividesNoCommandOrSecret(t *testing.T) {
 				t.Fatalf("in %d columns:\n%s", width, page)
 			}
 		}
+	}
+}
+
+func TestScriptInFixKeepsItsLines(t *testing.T) {
+	c := console.New(io.Discard, io.Discard)
+	script := "\n" + strings.TrimSpace(pgstore.Schema) + "\nGRANT SELECT ON redlatch_locks TO "
+	findings := []checkup.Finding{{Check: "lock", Result: checkup.Fail, Fix: "run this SQL:" + script + "a\ab;"}}
+	page := terminalPage(view.Screen{Terminal: true, Width: 40}, findings, c.Redact)
+	if want := "fix: run this SQL:" + script + `a\ab;` + "\n"; !strings.HasSuffix(page, want) {
+		t.Errorf("got\n%swant it to end with\n%s", page, want)
+	}
+}
+
+func TestWrappingDividesNoChinesePath(t *testing.T) {
+	c := console.New(io.Discard, io.Discard)
+	const path = "/srv/对账/每日报表"
+	findings := []checkup.Finding{{Check: "directory", Result: checkup.Fail, Reason: "cannot write to " + path}}
+	if page := terminalPage(view.Screen{Terminal: true, Width: 32}, findings, c.Redact); !strings.Contains(page, path) {
+		t.Errorf("the path is not whole:\n%s", page)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/clipperhouse/displaywidth"
 )
@@ -41,6 +42,14 @@ func Shorten(text string, width int) string {
 // the terminal, so that a URL or a path can still be copied.
 func (s Screen) Wrap(prefix, indent, text string) string {
 	return s.WrapAround(nil, prefix, indent, text)
+}
+
+var nonSpaces = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\S+`) })
+
+// WrapAtSpaces is like Wrap, but does not end a line beside a wide character. It is for redlatch's own
+// messages, in which Chinese text is a name or a path.
+func (s Screen) WrapAtSpaces(prefix, indent, text string) string {
+	return s.WrapAround(nonSpaces(), prefix, indent, text)
 }
 
 // WrapAround is like Wrap, but treats each match of unbreakable as one word.
