@@ -158,6 +158,15 @@ func TestPollerOffersOnlyTheTimeThatItHasLeft(t *testing.T) {
 	})
 }
 
+func TestFullQueueDoesNotEndAWaitThatPolls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 21)
+		c.l = locker(t, c.seen, redlatch.Config{MaxWaiters: 21})
+		time.AfterFunc(ms, func() { c.join(22) })
+		c.mustGiveUp(shortOptions)
+	})
+}
+
 // The lock is never free, because later waiters always follow the holder.
 func TestPollerKeepsItsTurn(t *testing.T) {
 	for title, o := range map[string]redlatch.Options{

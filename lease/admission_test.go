@@ -12,6 +12,7 @@ type line struct {
 	holdAge    time.Duration
 	waiters    int
 	areReaders bool          // of the waiters
+	onSeal     OnSeal        // of the waiters
 	processes  int           // of the waiters; 0 gives each its own
 	firstWait  time.Duration // how long the holders and the first waiter have waited; the others have joined since
 }
@@ -40,6 +41,7 @@ func (l line) queue() *Queue {
 	for i := range l.waiters {
 		waited := l.firstWait * time.Duration(l.waiters-i) / time.Duration(l.waiters)
 		c := l.claim(1 + i%cmp.Or(l.processes, l.waiters))
+		c.OnSeal = l.onSeal
 		if l.areReaders {
 			c.Mode = Shared
 		}
@@ -83,13 +85,15 @@ func TestAdmission(t *testing.T) {
 		// The claim will probably be served.
 		{title: "the first waiter for 50 ms", line: line{holdAge: stalled}, left: 50 * ms, readTime: ms, queued: true},
 		{title: "no time left", line: line{holdAge: ms}, left: -ms},
-		{title: "a slow store", line: line{holdAge: 5 * ms}, left: 50 * ms, readTime: 13 * ms},
+		{title: "the first waiter on a slow store", line: line{holdAge: 5 * ms}, left: 50 * ms, readTime: 13 * ms, queued: true},
+		{title: "the second waiter on a slow store", line: line{holdAge: 5 * ms, waiters: 1}, left: 50 * ms, readTime: 13 * ms},
 		{title: "a fast queue", line: line{holdAge: 15 * ms, waiters: 66, firstWait: 900 * ms}, left: sec, queued: true},
 		{title: "a slow queue", line: line{holdAge: 16 * ms, waiters: 66, firstWait: 900 * ms}, left: sec},
 		{title: "a fast semaphore", line: line{slots: 10, holdAge: 150 * ms, waiters: 66}, left: sec, queued: true},
 		{title: "a slow semaphore", line: line{slots: 10, holdAge: 160 * ms, waiters: 66}, left: sec},
 		{title: "a burst after a new grant", line: line{holdAge: ms, waiters: 200}, left: sec},
 		{title: "readers that share a turn", line: line{holdAge: 100 * ms, waiters: 30, areReaders: true}, left: sec, queued: true},
+		{title: "waiters for one result", line: line{holdAge: 100 * ms, waiters: 30, onSeal: SealFail}, left: sec, queued: true},
 		{title: "a lone holder that has waited for longer", line: line{holdAge: ms, firstWait: 100 * ms}, left: 100 * ms},
 		{title: "a holder that has waited for longer", line: line{holdAge: ms, waiters: 1, firstWait: 100 * ms}, left: 100 * ms},
 		{title: "a poller at the end of a fast queue", line: line{slots: 10, holdAge: 100 * ms, waiters: 50, firstWait: 500 * ms}, left: sec, age: sec, queued: true},
