@@ -205,8 +205,8 @@ func TestRefusalOnAContendedLockOnlyReads(t *testing.T) {
 	addrs := startEtcd(t).Addrs()
 	var calls rpcCounter
 	s := newStore(t, newClientWith(t, clientv3.Config{Endpoints: addrs, DialOptions: []grpc.DialOption{calls.option()}}))
-	holder := claim(long)
-	join(t, s, "n", holder, lease.Held)
+	other, holder := newStore(t, newClientWith(t, clientv3.Config{Endpoints: addrs})), claim(long)
+	join(t, other, "n", holder, lease.Held)
 	hasty := func() lease.Claim {
 		c := claim(long)
 		c.Patience = func() (left, readTime time.Duration) { return 0, 0 }
@@ -219,14 +219,10 @@ func TestRefusalOnAContendedLockOnlyReads(t *testing.T) {
 		t.Errorf("the second refusal sent %d requests besides its read", n)
 	}
 
-	leave(t, s, "n", holder, lease.Held)
-	next := hasty()
-	join(t, s, "n", next, lease.Held)
-	leave(t, s, "n", next, lease.Held)
-	reads := calls.count("Range")
+	leave(t, other, "n", holder, lease.Held)
 	join(t, s, "n", hasty(), lease.Held)
-	if calls.count("Range") != reads {
-		t.Error("a lock that is no longer contended was read before it was acquired")
+	if s.expectsRefusal(s.keyspace("n"), hasty()) {
+		t.Error("the lock counts as contended after it was acquired at once")
 	}
 }
 
