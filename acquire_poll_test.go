@@ -176,15 +176,16 @@ func TestPollerKeepsItsTurn(t *testing.T) {
 		t.Run(title, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCrowdedLock(t, 20)
-				time.Sleep(ms)
+				time.Sleep(100 * ms) // the hold is too long for the queue to admit the claim
 				waiter := startLock(t.Context(), c.l, o)
 				time.Sleep(10 * ms)
-				for pid := range 20 {
+				const later = 200 // too many to follow
+				for pid := range later {
 					c.join(21 + pid)
 				}
-				c.keep(21)
+				c.keep(later + 1)
 				time.Sleep(300 * ms)
-				c.keep(20)
+				c.keep(later)
 				mustBe(t, (<-waiter).err, nil)
 			})
 		})
