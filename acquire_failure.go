@@ -60,7 +60,7 @@ func (a *attempt) assumeHeld() {
 	if a.holderLeft > ttl {
 		ttl = a.holderLeft + a.holderLeft/2 // a lease is renewed when two thirds of it remain
 	}
-	a.heldUntil = elapsed.Now().Add(ttl) // mutant: waiter-known-holder
+	a.heldUntil = elapsed.Now().Add(ttl)
 }
 
 // hasSeenHolder reports whether the lock was held at the latest response, or is held in this process.

@@ -74,7 +74,7 @@ func (s *timeoutState) requestRecheck() {
 // whole queue, the recheck only reads.
 func (a *attempt) recheck(ctx context.Context) (lease.Standing, error) {
 	a.waitCtx = nil
-	if a.l.withdrawalsWrite() { // mutant: recheck-reads
+	if a.l.withdrawalsWrite() {
 		const unknownRevision = 0 // Wait returns after one read
 		ctx, cancel := context.WithTimeout(ctx, lease.CallTimeout)
 		defer cancel()
@@ -103,7 +103,7 @@ func (a *attempt) finalCall(expired error) (lease.Standing, error) {
 	st, err := a.join(ctx)
 	isWanted := a.caller.Err() == nil && a.closing().Err() == nil
 	isGranted := err == nil && a.ask.Answered(st, elapsed.Now()) == lease.Holds
-	if isGranted && isWanted { // mutant: final-call-wanted
+	if isGranted && isWanted {
 		return st, nil
 	}
 	if a.wasRefused() {

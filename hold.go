@@ -105,7 +105,7 @@ func (h *hold) context() *holdContext {
 	defer h.ctxMu.Unlock()
 	if h.first.ctx == nil {
 		// The caller's deadline limits the wait, not the hold.
-		ctx, cancel := context.WithCancelCause(context.Background()) // mutant: hold-context
+		ctx, cancel := context.WithCancelCause(context.Background())
 		if h.cause != nil {
 			cancel(h.cause)
 		}
@@ -200,7 +200,7 @@ func (h leaseEvents) Explain(st lease.Standing, notice *lease.Seal) lease.Loss {
 	if by == nil && loss.Why == lease.Vanished && (h.shared || h.slots > 0) {
 		by = &st.Seal // one seal covers all broken holders but names only two
 	}
-	if loss.Why != lease.Broken && by != nil && by.By != "" { // mutant: break-reason
+	if loss.Why != lease.Broken && by != nil && by.By != "" {
 		return lease.Loss{Why: lease.Broken, By: by.By, Reason: by.Reason}
 	}
 	return loss
@@ -213,7 +213,7 @@ func lossOf(st lease.Standing, id string) lease.Loss {
 		victim = t.victim
 	}
 	switch {
-	case lease.Broke(victim, id): // mutant: loss-reason
+	case lease.Broke(victim, id):
 		return lease.Loss{Why: lease.Broken, By: st.Seal.By, Reason: st.Seal.Reason}
 	case st.Holder != nil && st.Holder.ID == "":
 		return lease.Loss{Why: lease.Taken, By: "another program", Evicted: st.Evicted}

@@ -168,7 +168,7 @@ func (r *releaseRetrier) try(p *pendingRelease) error {
 func (r *releaseRetrier) settle(p *pendingRelease, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.outage = err != nil && !driver.Crowded(err) // mutant: withdrawal-outage
+	r.outage = err != nil && !driver.Crowded(err)
 	if r.outage {
 		clear(r.fresh)
 	}

@@ -86,5 +86,5 @@ func (q *localQueue) knownBusy(start lease.Instant) bool {
 // recheckHangs reports whether an earlier waiter's recheck was overdue when a wait began at start. A
 // shared claim can outlive many waits, and its latest response is then outdated.
 func (c *sharedClaim) recheckHangs(start lease.Instant) bool {
-	return c.recheckRequested != 0 && start.Sub(c.recheckRequested) > maxRecheckTime // mutant: brief-silence
+	return c.recheckRequested != 0 && start.Sub(c.recheckRequested) > maxRecheckTime
 }

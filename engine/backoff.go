@@ -36,7 +36,7 @@ type backoff struct {
 func (b *backoff) record(q *lease.Queue, outs [][]driver.Outcome, holds bool) {
 	holders := waitlist.Holders(q)
 	b.isSoleHolder = holds && holders <= 1
-	if holds { // mutant: backoff-holder
+	if holds {
 		b.waitersAhead = nil
 		return
 	}
@@ -48,7 +48,7 @@ func (b *backoff) record(q *lease.Queue, outs [][]driver.Outcome, holds bool) {
 			}
 		}
 	}
-	b.waitersAhead = q.Claims[min(holders, ahead):ahead] // mutant: backoff-crowd
+	b.waitersAhead = q.Claims[min(holders, ahead):ahead]
 }
 
 // rivals counts processes, because the claims of one process share their writes.
@@ -61,7 +61,7 @@ func (b *backoff) rivals() int {
 	for _, c := range b.waitersAhead {
 		seen[process{c.Owner.Host, c.Owner.PID}] = true
 	}
-	return len(seen) // mutant: backoff-processes
+	return len(seen)
 }
 
 // next returns the pause after an attempt that took the given time and had a conflict.

@@ -88,7 +88,7 @@ func (u *update) firstAttempt(ctx context.Context) ([][]driver.Outcome, error) {
 	alone := func() ([][]driver.Outcome, error) { return u.attempt(ctx) }
 	needsExactOutcome := slices.ContainsFunc(u.reqs, func(req *request) bool { return batch.NeedsExactOutcome(req.ctx) })
 	switch {
-	case u.groups == nil || needsExactOutcome || u.groups.contended.has(u.name): // mutant: group-exact
+	case u.groups == nil || needsExactOutcome || u.groups.contended.has(u.name):
 		return alone()
 	case u.priority() != renewing:
 		return u.groups.calls.Do(ctx, u.priority(), u.name, u, alone)
@@ -102,7 +102,7 @@ func (u *update) firstAttempt(ctx context.Context) ([][]driver.Outcome, error) {
 // complete continues alone, so that one name cannot fail another.
 func (g *groups) attempt(ctx context.Context, p priority, updates []*update) []groupResult {
 	results := make([]groupResult, len(updates))
-	if p != renewing { // mutant: group-renewals-first
+	if p != renewing {
 		if err := g.limit.acquire(ctx, p == leaving); err != nil {
 			return results
 		}
@@ -138,15 +138,17 @@ func (g *groups) attempt(ctx context.Context, p priority, updates []*update) []g
 		}
 	}
 	complete(unchanged)
-	complete(g.swap(ctx, changed)) // mutant: group-timely-count
+	complete(g.swap(ctx, changed))
 	complete(g.swap(ctx, created))
 	return results
 }
 
+// canShareWrite reports whether a group may write d. A shared write would ignore a reservation. It can
+// also have an unknown outcome, after which a release can no longer tell a lost hold from its own write.
 func (d *draft) canShareWrite() bool {
-	reserved := d.old.Version >= minReserved // mutant: group-reserved
+	reserved := d.old.Version >= minReserved
 	reportsLoss := slices.ContainsFunc(slices.Concat(d.outs...), func(out driver.Outcome) bool {
-		return out.State == lease.Gone // mutant: group-loss
+		return out.State == lease.Gone
 	})
 	return !reserved && !reportsLoss && len(d.queue.Claims) <= maxSharedClaims && len(d.next.Data) <= maxSharedBytes
 }
@@ -165,7 +167,7 @@ func (g *groups) load(ctx context.Context, updates []*update) ([]reading, error)
 		return nil, err
 	}
 	for i, u := range updates {
-		reads[i] = reading{Record: records[i], sentAt: sentAt} // mutant: group-read-sent
+		reads[i] = reading{Record: records[i], sentAt: sentAt}
 		u.responses.Add(1)
 	}
 	return reads, nil
@@ -184,12 +186,12 @@ func (g *groups) swap(ctx context.Context, drafts []*draft) (written []*draft) {
 	n, err := g.backend.SwapAll(ctx, old, next)
 	switch {
 	case err != nil: // a read proves nothing, because the write may be visible but not durable
-	case n == len(drafts): // mutant: group-count
+	case n == len(drafts):
 		return drafts
 	case n > 0:
 		written = g.findWritten(ctx, drafts)
 	}
-	othersUnknown := err != nil || len(written) != n // mutant: group-unknown
+	othersUnknown := err != nil || len(written) != n
 	for _, d := range drafts {
 		d.repeated = othersUnknown
 	}
@@ -208,7 +210,7 @@ func (g *groups) findWritten(ctx context.Context, drafts []*draft) (written []*d
 		return nil
 	}
 	for i, d := range drafts {
-		if records[i].Version == d.next.Version { // mutant: group-written
+		if records[i].Version == d.next.Version {
 			written = append(written, d)
 		}
 	}

@@ -36,7 +36,7 @@ func (u *update) prepare(old reading) (*draft, error) {
 	outs := make([][]driver.Outcome, len(u.reqs))
 	mustWrite := u.reservation != 0 && old.Version == u.reservation // others wait for this write
 	for i, req := range u.reqs {
-		req.mayApply.Store(true) // before the check, so that a caller that gives up later sees it // mutant: no-effect-engine
+		req.mayApply.Store(true) // before the check, so that a caller that gives up later sees it
 		if req.ctx.Err() != nil {
 			continue // its caller may already have withdrawn the claim
 		}

@@ -24,7 +24,7 @@ const (
 // scheduleSweep is called after each write, so an idle Store makes no calls. writes is their number.
 func (s *Store) scheduleSweep(writes int64) {
 	// Other Backends get no additional sweeps, because theirs may read every record.
-	if s.groups != nil && writes%writesPerSweep == 0 { // mutant: group-sweep
+	if s.groups != nil && writes%writesPerSweep == 0 {
 		s.tasks.Go(func() { s.sweep(s.tasks.Context(), sweepDelay) })
 	}
 	scheduled := s.sweepDue.Swap(true)

@@ -155,7 +155,7 @@ func blockers(entries []lease.Entry, waiters map[string]int) map[string]bool {
 	for _, e := range slices.Backward(entries[:first]) {
 		ids[e.ID] = true
 		room -= e.Weight()
-		if room < 0 { // mutant: etcd-blockers
+		if room < 0 {
 			return ids
 		}
 	}

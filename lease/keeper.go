@@ -17,7 +17,7 @@ type Terms struct {
 
 // Drift returns how much a holder subtracts from a lease of ttl because its clock and the store's
 // run at different rates: 1% plus 2 ms. It does not cover clock steps.
-func Drift(ttl time.Duration) time.Duration { return ttl/100 + 2*time.Millisecond } // mutant: drift
+func Drift(ttl time.Duration) time.Duration { return ttl/100 + 2*time.Millisecond }
 
 // Keeper tracks the lease of one hold. It receives timed events and returns an [Order]: when to
 // renew, how long to trust the lease, and whether the hold is lost.
@@ -134,7 +134,7 @@ func (k *Keeper) Failed(now, sent Instant, cause error) Order {
 	}
 	k.failing, k.cause = true, cause
 	pause := min(max(k.terms.TTL/retriesPerLease, shortestInterval), time.Second)
-	k.next = now.Add(pause) // mutant: renewal-retry
+	k.next = now.Add(pause)
 	return k.Tick(now)
 }
 

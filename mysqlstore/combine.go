@@ -52,7 +52,7 @@ func (b *backend) LoadAll(ctx context.Context, names []string) ([]engine.Record,
 			return nil, err
 		}
 	}
-	floor := found[""].Expires // mutant: group-floor
+	floor := found[""].Expires // see floorName; new fences must exceed those of deleted rows
 	records := make([]engine.Record, len(names))
 	for i, name := range names {
 		records[i] = engine.Record{Name: name, Version: found[name].Version, Data: found[name].Data, Expires: floor, Now: time.UnixMicro(now)}
@@ -62,7 +62,7 @@ func (b *backend) LoadAll(ctx context.Context, names []string) ([]engine.Record,
 
 // SwapAll is Swap for several records, with one statement. It returns how many it has written.
 func (b *backend) SwapAll(ctx context.Context, old, next []engine.Record) (int, error) {
-	if slices.ContainsFunc(next, func(rec engine.Record) bool { return len(rec.Name) > maxName }) { // mutant: group-long-name
+	if slices.ContainsFunc(next, func(rec engine.Record) bool { return len(rec.Name) > maxName }) {
 		return 0, nil // INSERT IGNORE would truncate the name
 	}
 	t, err := b.findTable(ctx, true)
@@ -86,7 +86,7 @@ func (t *table) writeAll(ctx context.Context, conn *sql.Conn, old, next []engine
 	if old[0].Version == 0 {
 		return countAffected(ctx, conn, t.createAll(old, next))
 	}
-	if t.mariaDB { // mutant: group-history
+	if t.mariaDB {
 		// The affected rows would include the history rows of a system-versioned table.
 		return countReturned(ctx, conn, t.updateAll(old, next)+" RETURNING 1")
 	}
@@ -126,14 +126,14 @@ func countReturned(ctx context.Context, conn *sql.Conn, statement string) (int, 
 // only with a join, for which MariaDB creates a temporary table on disk.
 func (t *table) updateAll(old, next []engine.Record) string {
 	unchanged := list(old, " OR ", func(rec engine.Record) string {
-		return fmt.Sprintf("name = x'%x' AND version = %d", rec.Name, rec.Version) // mutant: group-version
+		return fmt.Sprintf("name = x'%x' AND version = %d", rec.Name, rec.Version)
 	})
 	c := columnsOf(next)
 	position := "FIELD(" + t.name + ".name, " + c.names + ")"
 	return "INSERT INTO " + t.name + " (name, version, expires, queue)" +
 		" SELECT name, 0, 0, x'' FROM " + t.name + " AS `old row` FORCE INDEX (PRIMARY)" +
-		" WHERE (" + unchanged + ") AND " + sessionSQL + " = 0" + // mutant: group-session
-		" FOR UPDATE SKIP LOCKED" + // mutant: group-update-skips
+		" WHERE (" + unchanged + ") AND " + sessionSQL + " = 0" +
+		" FOR UPDATE SKIP LOCKED" +
 		" ON DUPLICATE KEY UPDATE version = ELT(" + position + ", " + c.versions + ")," +
 		" expires = ELT(" + position + ", " + c.expiries + "), queue = ELT(" + position + ", " + c.queues + ")"
 }
@@ -146,10 +146,10 @@ func (t *table) createAll(old, next []engine.Record) string {
 		positions[i] = fmt.Sprintf("SELECT %d AS i", i+1)
 	}
 	c := columnsOf(next)
-	latest := old[0].Now.Add(engine.MaxCreateDelay)                              // mutant: group-late-create
-	return fmt.Sprintf("/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */"+ // mutant: group-create-wait
+	latest := old[0].Now.Add(engine.MaxCreateDelay)
+	return fmt.Sprintf("/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */"+
 		" INSERT IGNORE INTO %s (name, version, expires, queue)"+
-		" SELECT ELT(i, %s), ELT(i, %s), ELT(i, %s), ELT(i, %s) FROM (%s) AS positions WHERE %s <= %d AND %s = 0", // mutant: group-create-session
+		" SELECT ELT(i, %s), ELT(i, %s), ELT(i, %s), ELT(i, %s) FROM (%s) AS positions WHERE %s <= %d AND %s = 0",
 		t.name, c.names, c.versions, c.expiries, c.queues, strings.Join(positions, " UNION ALL "), nowSQL, latest.UnixMicro(), sessionSQL)
 }
 

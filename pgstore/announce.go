@@ -45,7 +45,7 @@ type announcement struct {
 func (a *announcement) record(ticket uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.isDecided { // mutant: announce-first
+	if !a.isDecided {
 		a.isDecided = true
 		a.ticket = ticket
 	}
@@ -62,7 +62,7 @@ func (a *announcement) cancel() {
 func (a *announcement) grants(ticket uint64) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.ticket == ticket // mutant: announce-ticket
+	return a.ticket == ticket
 }
 
 func (s *Store) cancelAnnouncement(id string) {
@@ -78,17 +78,17 @@ func (s *Store) announcedGrant(c *queuedClaim) (st lease.Standing, ok bool) {
 		return st, false
 	}
 	wasListening := c.listenerStatus != nil && *c.listenerStatus == nil
-	if !wasListening || s.listener.err.Load() != c.listenerStatus { // mutant: announce-listening
-		return st, false
+	if !wasListening || s.listener.err.Load() != c.listenerStatus {
+		return st, false // a missed notification may have disclosed the ID, or reported a break
 	}
-	if s.listener.showsArguments.Load() { // mutant: announce-simple
-		return st, false
+	if s.listener.showsArguments.Load() {
+		return st, false // a role that sees the statements could forge the announcement
 	}
-	if elapsed.Now().Sub(joined.Asked) > c.ttl/announcedAgeDivisor { // mutant: announce-age
+	if elapsed.Now().Sub(joined.Asked) > c.ttl/announcedAgeDivisor {
 		return st, false
 	}
 	// A lease below the TTL makes a hold without renewal join again, which gives it the whole TTL.
 	trusted := c.ttl - time.Microsecond
 	st = lease.Standing{State: lease.Held, Ticket: joined.Ticket, Room: joined.Room, Lease: trusted}
-	return waitlist.Dated(st, joined.Asked), true // mutant: announce-date
+	return waitlist.Dated(st, joined.Asked), true
 }

@@ -8,7 +8,7 @@ func (t target) confirmingRead(id string) rowReader {
 	decode := func(scan scan) (row, error) {
 		var confirmed bool
 		r, err := scanRow(false)(func(dest ...any) error { return scan(append([]any{&confirmed}, dest...)...) })
-		r.confirmed = confirmed // mutant: confirm-result
+		r.confirmed = confirmed
 		return r, err
 	}
 	return func(ctx context.Context, q querier) (row, error) {

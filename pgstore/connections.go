@@ -55,7 +55,7 @@ func (s *Store) initConnections(ctx context.Context) error {
 		renew.pool.Close()
 		return err
 	}
-	spare := queuedPool{privatePool: renew, queue: make(batch.Semaphore, renewalConnections-1)} // mutant: renewals-keep-a-connection
+	spare := queuedPool{privatePool: renew, queue: make(batch.Semaphore, renewalConnections-1)}
 	s.conns.Store(&connections{
 		renew:     renewalDB{fallbackDB{first: &pgxDB{connSource: renew}, second: s.db}},
 		spare:     fallbackDB{first: &pgxDB{connSource: spare}, second: s.db},

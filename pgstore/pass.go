@@ -35,7 +35,7 @@ func (u *rowUpdate) attemptToPass(ctx context.Context, q querier) error {
 	s, sent := u.store, elapsed.Now()
 	res, err := collectOne(ctx, q, scanPassResult, u.table.pass, u.name, queuePrefix(u.releaser), u.rowQueue(), s.inbox)
 	if err != nil {
-		u.mayHavePassed = u.mayHavePassed || !isRejected(err) // mutant: pass-repeated
+		u.mayHavePassed = u.mayHavePassed || !isRejected(err)
 		return err
 	}
 	if res.released == 0 {

@@ -79,7 +79,7 @@ func writeTogether(ctx context.Context, k writeKind, writes []rowWrite) []batch.
 		return results // one row may be the cause, so each continues alone
 	}
 	for i, w := range writes {
-		results[i] = batch.Result[bool]{Done: true, Value: slices.Contains(written, w.change.Name), Err: err} // mutant: shared-write-result
+		results[i] = batch.Result[bool]{Done: true, Value: slices.Contains(written, w.change.Name), Err: err}
 	}
 	return results
 }

@@ -260,7 +260,7 @@ func (s *Store) learn(k *claim, i int, st lease.Standing) (duplicate int) {
 	duplicate = -1
 	s.ids[i] = st.Node.ID
 	for j, id := range s.ids {
-		if j != i && id != "" && id == st.Node.ID { // mutant: one-vote-a-server
+		if j != i && id != "" && id == st.Node.ID {
 			duplicate = j
 		}
 	}

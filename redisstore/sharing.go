@@ -59,7 +59,7 @@ func (s *Store) acquireShared(ctx context.Context, batch []*request) {
 
 	failed, values := protocol.ServerCode(err) != "", locks.Val()
 	for i, r := range batch {
-		if r.result.applied && (len(values) != len(batch) || !r.hasToken(values[i])) { // mutant: batch-read-back
+		if r.result.applied && (len(values) != len(batch) || !r.hasToken(values[i])) {
 			r.result, failed = result{}, true
 		}
 	}

@@ -127,7 +127,7 @@ func (c *Combiner[Kind, Req, Res]) Do(ctx context.Context, kind Kind, name strin
 	switch {
 	case ctx.Err() != nil:
 		// While other calls succeed, the store is busy or only this group's connection hangs.
-		crowded := errors.Is(ctx.Err(), context.DeadlineExceeded) && c.succeeded.Load() > before // mutant: group-crowded
+		crowded := errors.Is(ctx.Err(), context.DeadlineExceeded) && c.succeeded.Load() > before
 		return res, &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for the store: %w", ctx.Err()), Crowded: crowded}
 	case c.tasks.ctx.Err() != nil:
 		return res, precheck.ErrClosed
@@ -152,7 +152,7 @@ func (c *Combiner[Kind, Req, Res]) add(kind Kind, m *member[Req, Res]) *group[Re
 	}
 	g := l.next
 	i, duplicate := slices.BinarySearchFunc(g.members, m, func(a, b *member[Req, Res]) int { return strings.Compare(a.name, b.name) })
-	if duplicate { // mutant: group-distinct
+	if duplicate {
 		return nil
 	}
 	g.members = slices.Insert(g.members, i, m)
@@ -163,7 +163,7 @@ func (c *Combiner[Kind, Req, Res]) add(kind Kind, m *member[Req, Res]) *group[Re
 		// A lane that is as slow as the previous group is not blocked. Starting groups faster than
 		// they finish would fill the pool's queue with small ones.
 		wait := max(c.limits.Wait, min(l.took, maxWait))
-		g.overdue = time.AfterFunc(wait, func() { // mutant: group-wait
+		g.overdue = time.AfterFunc(wait, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if l.next == g {
@@ -259,7 +259,7 @@ func (c *Combiner[Kind, Req, Res]) run(kind Kind, members []*member[Req, Res]) {
 func groupContext[Req, Res any](members []*member[Req, Res]) (context.Context, context.CancelFunc) {
 	const margin = 100 * time.Millisecond // lets each member report its own timeout
 
-	ctx := context.WithoutCancel(members[0].ctx) // mutant: group-context
+	ctx := context.WithoutCancel(members[0].ctx)
 	var latest time.Time
 	for _, m := range members {
 		deadline, ok := m.ctx.Deadline()

@@ -47,7 +47,7 @@ func Call[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	select {
 	case r := <-done:
 		return r.value, r.err
-	case <-ctx.Done(): // mutant: call-deadline
+	case <-ctx.Done():
 		return none, ctx.Err()
 	}
 }

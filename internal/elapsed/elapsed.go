@@ -32,7 +32,7 @@ func Now() lease.Instant {
 	now := time.Now() // has no monotonic reading in a synctest bubble, so ahead is 0 there
 	awake := now.Sub(origin)
 	ahead := time.Duration(now.UnixNano()-wallOrigin) - awake
-	return lease.Instant(age + awake + asleep(awake, ahead) - before + time.Duration(extra.Load())) // mutant: suspend-clock
+	return lease.Instant(age + awake + asleep(awake, ahead) - before + time.Duration(extra.Load()))
 }
 
 // Sleep simulates a suspend of duration d for tests: Now advances, but Go's clock does not.

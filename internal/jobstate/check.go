@@ -37,7 +37,7 @@ func (s *Store) CheckPause(ctx context.Context, job string, held *redlatch.Held)
 	}
 	// Concurrent checks share a read. It is sent after each of them has begun, so it includes every
 	// pause that was confirmed before the job acquired its lock.
-	table, err := s.checks.Do(ctx, struct{}{}, checkRequest{values: ctx, records: s}) // mutant: check-after-acquire
+	table, err := s.checks.Do(ctx, struct{}{}, checkRequest{values: ctx, records: s})
 	if err != nil && !errors.Is(err, redlatch.ErrUnavailable) {
 		err = storeError(ctx, err) // ctx ended during the wait
 	}

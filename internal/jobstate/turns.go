@@ -73,7 +73,7 @@ func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, 
 		if serverIsDown { // the responses come from other shards
 			return writeTimeout - elapsed.Now().Sub(since)
 		}
-		return writeTimeout - elapsed.Now().Sub(max(since, lease.Instant(q.responded.Load()))) // mutant: turn-timeout
+		return writeTimeout - elapsed.Now().Sub(max(since, lease.Instant(q.responded.Load())))
 	}
 	s.announceQueue(ctx, timeLeft())
 	if err := q.turns.Acquire(ctx); err != nil {
@@ -124,11 +124,11 @@ func (s *Store) updateInTurn(ctx context.Context, since lease.Instant, record st
 	r.alone, r.endAlone = context.WithCancel(ctx)
 	defer r.endAlone()
 	defer s.latestWriters.CompareAndDelete(record, r)
-	if previous, ok := s.latestWriters.Swap(record, r); ok { // mutant: write-alone
+	if previous, ok := s.latestWriters.Swap(record, r); ok {
 		previous.(*writeRequest).endAlone()
 		r.endAlone()
 	}
-	_, err := s.writes.Do(ctx, record, r) // mutant: write-shared
+	_, err := s.writes.Do(ctx, record, r)
 	if errors.Is(err, errNothingToRecord) {
 		return nil
 	}

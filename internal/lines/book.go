@@ -216,7 +216,7 @@ func (b *Book) pollDelay(a Answer) (in time.Duration, polls bool) {
 	if !a.Told || a.Foreign || reservedForOthers {
 		return b.PollTime(), true
 	}
-	return min(left, fallbackPoll) + time.Duration(max(a.Ahead-1, 0))*pollStagger + b.jitter(2*time.Millisecond, 5*time.Millisecond), false // mutant: wake-at-lease-end
+	return min(left, fallbackPoll) + time.Duration(max(a.Ahead-1, 0))*pollStagger + b.jitter(2*time.Millisecond, 5*time.Millisecond), false
 }
 
 // setStanding updates the claim's state and wakes its caller if the state changed.
@@ -286,14 +286,14 @@ func (b *Book) Given(name, id string, ticket uint64, ttl time.Duration, now leas
 	switch {
 	case k == nil:
 		return true
-	case k.waits == nil, !k.waits.notifiable, ticket != k.Ticket: // mutant: grant-ticket
+	case k.waits == nil, !k.waits.notifiable, ticket != k.Ticket:
 		b.pollWithin(k, 0, now)
 		return false
 	}
 	k.notifiedAt = now
 	ttl = min(ttl, k.waits.claim.TTL, Grant) // any client with permission to publish can forge a grant
 	st := lease.Standing{State: lease.Held, Ticket: ticket, Room: int(k.room), Lease: ttl}
-	st.Asked = k.Asked // mutant: grant-date
+	st.Asked = k.Asked
 	b.setStanding(k, st)
 	return false
 }

@@ -94,7 +94,7 @@ func (s *Scheduler) complete(batch []*Entry, refs []driver.Ref, outcomes []drive
 func (e *Entry) apply(out driver.Outcome, ttl time.Duration, now, sent lease.Instant) lease.Order {
 	switch {
 	case out.Err != nil:
-		return e.keeper.Failed(now, sent, out.Err) // mutant: renewal-needs-answer
+		return e.keeper.Failed(now, sent, out.Err)
 	case e.Holder == nil && (out.State == lease.Waiting || out.State == lease.Held):
 		return e.keeper.Renewed(now, sent, ttl) // only plans the next renewal: a waiter trusts nothing
 	case e.Holder == nil:
@@ -106,7 +106,7 @@ func (e *Entry) apply(out driver.Outcome, ttl time.Duration, now, sent lease.Ins
 	if from < sent { // the next renewal may already be due: a quarter of a timeout prevents a busy loop
 		e.notBefore = sent.Add(lease.AttemptTimeout(ttl) / 4)
 	}
-	return e.keeper.Renewed(now, from, min(length, ttl)) // mutant: trust-from-send
+	return e.keeper.Renewed(now, from, min(length, ttl))
 }
 
 // Proven returns the start and length of the lease that an acknowledged renewal for ttl proves. The

@@ -190,7 +190,7 @@ func (s *Scheduler) armTimer() {
 		return
 	}
 	now := elapsed.Now()
-	sleep := min(s.due[0].due.Sub(now), maxSleep) // mutant: short-timers
+	sleep := min(s.due[0].due.Sub(now), maxSleep)
 	if now.Add(sleep) >= s.firesAt {
 		return
 	}

@@ -43,7 +43,7 @@ func (p *Pacer) Next(claimsAhead, waitersAhead int) time.Duration {
 	now := elapsed.Now()
 	followsLongHold := p.polled.Sub(p.moved) > p.longest
 	if passed := p.ahead - claimsAhead; passed > 0 && !followsLongHold {
-		p.perClaim = now.Sub(p.polled) / time.Duration(passed) // mutant: poll-pace
+		p.perClaim = now.Sub(p.polled) / time.Duration(passed)
 	}
 	p.polled = now
 	if claimsAhead != p.ahead {

@@ -4,8 +4,8 @@
 WITH locked AS (
     SELECT FROM {table}
     WHERE name = $1 AND left(queue, length($2)) = $2 AND strpos(queue, '"granted"') > 0
-    AND {durable} -- mutant: confirm-durable
-    FOR NO KEY UPDATE SKIP LOCKED -- mutant: confirm-lock
+    AND {durable}
+    FOR NO KEY UPDATE SKIP LOCKED
 )
 SELECT EXISTS (SELECT FROM locked),
     $1::text, coalesce(l.at, 0), coalesce(l.last, 0), coalesce(l.queue, ''), coalesce(l.xmin::text, ''), {server}

@@ -4,7 +4,7 @@ INSERT INTO {table} AS l (name, at, last, until, alone, queue)
 SELECT c.name, greatest({now}, locked.at + 1), locked.last, 0, '', ''
 FROM json_to_recordset($1::text::json) AS c (name text, id text), LATERAL (
     SELECT at, last FROM {table}
-    WHERE name = c.name AND alone = c.id AND until > {now} FOR UPDATE SKIP LOCKED -- mutant: group-leave
+    WHERE name = c.name AND alone = c.id AND until > {now} FOR UPDATE SKIP LOCKED
 ) AS locked
 ON CONFLICT (name) DO UPDATE SET at = excluded.at, until = 0, alone = '', queue = ''
 RETURNING l.name, l.last, {synchronous}

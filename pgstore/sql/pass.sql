@@ -6,16 +6,16 @@
 -- declines at a stricter isolation level, where a change during that wait would be an error. It notifies
 -- the waiter unless the channel is $4, which is the caller's own.
 WITH row_queue AS (
-    SELECT {enqueue}($3::bigint) -- mutant: pass-priority
+    SELECT {enqueue}($3::bigint)
     WHERE current_setting('transaction_isolation') = 'read committed' AND set_config('lock_timeout', '0', true) <> ''
 ), locked AS (
     SELECT name, at, last, queue FROM {table}
     WHERE name = $1 AND EXISTS (SELECT FROM row_queue)
-    AND left(queue, length($2)) = $2 -- mutant: pass-holder
-    AND strpos(queue, '},{') > 0
-    AND strpos(queue, '"mode":') = 0 -- mutant: pass-mode
-    AND strpos(queue, '"seal":') = 0 -- mutant: pass-seal
-    AND {durable} -- mutant: pass-durable
+    AND left(queue, length($2)) = $2 -- the holder can change during the wait
+    AND strpos(queue, '},{') > 0 -- there is a waiter
+    AND strpos(queue, '"mode":') = 0 -- every claim is exclusive
+    AND strpos(queue, '"seal":') = 0
+    AND {durable}
     FOR NO KEY UPDATE
 ), parts AS (
     SELECT last, {now} - (at + 1) AS now, -- relative to the new value of at, like the claims' times
@@ -23,7 +23,7 @@ WITH row_queue AS (
         (substr(split_part(queue, '}', 2), 2) || '}')::json AS waiter,
         substr(queue, strpos(queue, '},{') + 2) AS rest
     FROM locked, LATERAL (
-        SELECT FROM {table} AS l WHERE l.name = locked.name FOR UPDATE SKIP LOCKED -- mutant: pass-guard
+        SELECT FROM {table} AS l WHERE l.name = locked.name FOR UPDATE SKIP LOCKED
     ) AS unguarded
 ), passed AS (
     UPDATE {table} AS l
@@ -31,10 +31,10 @@ WITH row_queue AS (
         queue = '{"form":{form},"claims":[' || overlay(rest PLACING '"granted":' || now || ',' FROM strpos(rest, '"expires":') FOR 0)
     FROM parts
     WHERE l.name = $1 AND now >= 0 AND holder -> 'granted' IS NOT NULL
-    AND (holder ->> 'expires')::bigint > now -- mutant: pass-expired-holder
-    AND (waiter ->> 'expires')::bigint > now -- mutant: pass-expired-waiter
+    AND (holder ->> 'expires')::bigint > now
+    AND (waiter ->> 'expires')::bigint > now
     RETURNING parts.last - coalesce((holder ->> 'below')::bigint, 0) AS released, waiter ->> 'id' AS id,
-        CASE WHEN waiter ->> 'inbox' <> $4 AND NOT {synchronous} THEN -- mutant: pass-synchronous
+        CASE WHEN waiter ->> 'inbox' <> $4 AND NOT {synchronous} THEN
             pg_notify(waiter ->> 'inbox', concat(waiter ->> 'id', ':', parts.last - coalesce((waiter ->> 'below')::bigint, 0)))::text
         END AS announced,
         CASE WHEN waiter ->> 'inbox' <> $4 THEN pg_notify(waiter ->> 'inbox', waiter ->> 'id')::text END AS notified

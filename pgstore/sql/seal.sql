@@ -2,7 +2,7 @@
 UPDATE {table} AS l
 SET at = greatest({now}, l.at + 1), until = greatest({now}, l.at + 1) + $4::bigint, alone = '', queue = $3
 WHERE l.name = (
-    SELECT name FROM {table} WHERE name = $1 AND alone = $2 AND until > {now} FOR UPDATE SKIP LOCKED -- mutant: seal-holder
+    SELECT name FROM {table} WHERE name = $1 AND alone = $2 AND until > {now} FOR UPDATE SKIP LOCKED
 )
-AND {durable} -- mutant: seal-durable
+AND {durable}
 RETURNING l.last

@@ -4,7 +4,7 @@ UPDATE {table} SET at = $4::bigint, last = $5::bigint, until = $6::bigint, alone
 WHERE name = (
     SELECT name FROM {table} WHERE name = $1 AND at = $2::bigint
     AND xmin::text = $3
-    AND {durable} -- mutant: announce-durable
+    AND {durable}
     {strength} SKIP LOCKED
 )
 RETURNING (SELECT {notify} FROM json_array_elements($9::text::json) AS m)

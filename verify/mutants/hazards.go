@@ -7,7 +7,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Each stream proves that it leads to a member. Otherwise renewals take new leases.
 	{
 		Name: "the gRPC proxy of etcd counts as a member",
-		Mark: "etcd-member-stream", Old: "resp.ID != absentLease || resp.TTL != 0", New: "resp == nil",
+		File: "etcdstore/keepalive.go", Func: "confirmMember",
+		Old: "resp.ID != absentLease || resp.TTL != 0", New: "resp == nil",
 		Dir: "etcdstore", Run: "TestProxyAcknowledgesNoLease|TestRenewalThroughProxyTakesNewLease",
 	},
 
@@ -15,7 +16,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Only the full TTL counts.
 	{
 		Name: "the time left on an etcd lease counts as a renewal",
-		Mark: "etcd-full-ttl", Old: " && a[l.id].ttl >= l.ttl", New: "",
+		File: "etcdstore/keepalive.go", Func: "leaseAcks.renewed",
+		Old: " && a[l.id].ttl >= l.ttl", New: "",
 		Dir: "etcdstore", Run: "TestKeepAliveWithLessThanFullTTLIsNotTrusted",
 	},
 
@@ -23,12 +25,14 @@ var hazardMutants = []Mutant{
 	// Safeguard: The request goes to another member, and the rejection is not an outage.
 	{
 		Name: "an etcd learner fails a request",
-		Mark: "etcd-learner-skipped", Old: "learner &&", New: "false && learner &&",
+		File: "etcdstore/rpc.go", Func: "call",
+		Old: "learner &&", New: "false && learner &&",
 		Dir: "etcdstore", Run: "TestLearnerIsSkipped",
 	},
 	{
 		Name: "an etcd learner counts as an outage",
-		Mark: "etcd-learner-no-outage", Old: "Unrecognized: true", New: "Unrecognized: false",
+		File: "etcdstore/fault.go", Func: "Store.classify",
+		Old: "Unrecognized: true", New: "Unrecognized: false",
 		Dir: "etcdstore", Run: "TestLearnerAloneIsNotAnOutage",
 	},
 
@@ -36,7 +40,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Every read has a unique text.
 	{
 		Name: "a MySQL read can be cached",
-		Mark: "mysql-unique-read", Old: "rand.Int64()", New: "rand.Int64N(1)",
+		File: "mysqlstore/conn.go", Func: "query",
+		Old: "rand.Int64()", New: "rand.Int64N(1)",
 		Dir: "mysqlstore", Run: "TestNoReadIsCacheable",
 	},
 
@@ -45,7 +50,8 @@ var hazardMutants = []Mutant{
 	// the alternative.
 	{
 		Name: "an acquisition succeeds with too few replicas",
-		Mark: "enough-replicas", Old: "need == 0 || have < need {", New: "need == 0 {",
+		File: "redisstore/internal/protocol/replicas.go", Func: "ReplicaWait.Confirmed",
+		Old: "need == 0 || have < need {", New: "need == 0 {",
 		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge|TestReplicasOptionWithoutReplicas|TestDisconnectedReplicasAreRequired",
 	},
 
@@ -53,7 +59,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Every successful call writes.
 	{
 		Name: "an unchanged lease is confirmed without a write",
-		Mark: "yes-is-written", Old: "  redis.call('PEXPIRE', lock, left)", New: "  if redis.call('PTTL', lock) ~= left then redis.call('PEXPIRE', lock, left) end",
+		File: "redisstore/internal/protocol/scripts/shares.lua",
+		Old:  "  redis.call('PEXPIRE', lock, left)", New: "  if redis.call('PTTL', lock) ~= left then redis.call('PEXPIRE', lock, left) end",
 		Dir: "redisstore", Run: "TestEveryHeldResponseWrites",
 	},
 
@@ -61,7 +68,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: No expiry is the longest lease.
 	{
 		Name: "a renewal adds an expiry to a lock that has none",
-		Mark: "no-expiry-is-longest", Old: "left == -1", New: "false",
+		File: "redisstore/internal/protocol/scripts/shares.lua",
+		Old:  "left == -1", New: "false",
 		Dir: "redisstore", Run: "TestNoExpiryIsTheLongestLease",
 	},
 
@@ -69,7 +77,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: It follows the script on the lock's master, also through a wrapped client.
 	{
 		Name: "a wrapped cluster client counts as one server",
-		Mark: "wrapper-has-kind", Old: "Classify(inner)", New: "ClientKind{}, error(nil)",
+		File: "redisstore/internal/protocol/client.go", Func: "Classify",
+		Old: "Classify(inner)", New: "ClientKind{}, error(nil)",
 		Dir: "redisstore", Run: "TestWrappedClusterClient",
 	},
 
@@ -77,7 +86,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Each lock is read back, and a shared release compares the ticket.
 	{
 		Name: "a shared script call is trusted without reading it back",
-		Mark: "batch-read-back", Old: "r.result.applied &&", New: "false &&",
+		File: "redisstore/sharing.go", Func: "Store.acquireShared",
+		Old: "r.result.applied &&", New: "false &&",
 		Dir: "redisstore", Run: "TestBatchExcludesBehindPrefixRoute",
 	},
 
@@ -85,22 +95,26 @@ var hazardMutants = []Mutant{
 	// Safeguard: The batch skips that name, and a full release follows.
 	{
 		Name: "a batched seal does not check the holder",
-		Mark: "batch-seal-compares", Old: " and string.find(tokens[i], ARGV[3 * i - 2], 1, true) == 1", New: "",
+		File: "redisstore/internal/protocol/scripts/batch_seal.lua",
+		Old:  " and string.find(tokens[i], ARGV[3 * i - 2], 1, true) == 1", New: "",
 		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
 	},
 	{
 		Name: "a batched seal ignores waiters",
-		Mark: "batch-seal-alone", Old: "all_alone or", New: "true or",
+		File: "redisstore/internal/protocol/scripts/batch_seal.lua",
+		Old:  "all_alone or", New: "true or",
 		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
 	},
 	{
 		Name: "a batched seal only releases the lock",
-		Mark: "batch-seal-writes", Old: "redis.call('SET', KEYS[n + 3 * i - 2], ARGV[3 * i - 1], 'PX', ARGV[3 * i])", New: "",
+		File: "redisstore/internal/protocol/scripts/batch_seal.lua",
+		Old:  "redis.call('SET', KEYS[n + 3 * i - 2], ARGV[3 * i - 1], 'PX', ARGV[3 * i])", New: "",
 		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
 	},
 	{
 		Name: "a batched seal that was skipped is reported as applied",
-		Mark: "batch-seal-skips", Old: "result[#result + 1] = i", New: "result[1] = result[1] + 1",
+		File: "redisstore/internal/protocol/scripts/batch_seal.lua",
+		Old:  "result[#result + 1] = i", New: "result[1] = result[1] + 1",
 		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
 	},
 
@@ -108,7 +122,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Retries use the same claim ID, and a failed acquire withdraws its claim.
 	{
 		Name: "simulation: a canceled acquire leaves its claim behind",
-		Mark: "cancelled-acquire-leaves", Old: "a.Sent != 0 && !a.refused", New: "false && !a.refused",
+		File: "lease/ask.go", Func: "Ask.Owes",
+		Old: "a.Sent != 0 && !a.refused", New: "false && !a.refused",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
 
@@ -116,7 +131,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Fences also follow the server's clock.
 	{
 		Name: "tickets ignore the clock",
-		Mark: "ticket-from-clock", Old: "if least == 0 then least = now end", New: "",
+		File: "redisstore/internal/protocol/scripts/join.lua",
+		Old:  "if least == 0 then least = now end", New: "",
 		Dir: "redisstore", Run: "TestFencesGrow",
 	},
 
@@ -124,7 +140,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: The release verifies the seal, and otherwise reports a loss.
 	{
 		Name: "a seal that arrived too late is reported as applied",
-		Mark: "seal-result", Old: "!h.sealApplied(seal, st.Seal)", New: "false",
+		File: "hold_release.go", Func: "hold.leaveOnce",
+		Old: "!h.sealApplied(seal, st.Seal)", New: "false",
 		Dir: ".", Run: "TestSealEndsTheWaitWithSealFail|TestSealAndUnseal|TestSealIsAppliedOrReportsALoss|TestLostHoldCannotSeal|TestHoldCannotSealAfterTrustEnds|TestAnotherHoldersSealIsNotSuccess|TestLateSealAfterTakeoverReportsUnsealed|TestSealAfterAFailedUnlock|TestSealAcknowledgesABreak|TestMergedSealCountsForEveryReader",
 	},
 
@@ -132,7 +149,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: The script is sent again.
 	{
 		Name: "scripts are not reloaded after NOSCRIPT",
-		Mark: "script-reload", Old: "return ServerCode(err) == \"NOSCRIPT\"", New: "return false",
+		File: "redisstore/internal/protocol/run.go", Func: "unknownScript",
+		Old: "return ServerCode(err) == \"NOSCRIPT\"", New: "return false",
 		Dir: "redisstore", Run: "TestScriptsAreSentAgain",
 	},
 
@@ -140,7 +158,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: The claim is withdrawn unless the store confirms that it sent only one.
 	{
 		Name: "a refused claim is not withdrawn although a duplicate is possible",
-		Mark: "refused-late-leave", Old: " && st.Once", New: "",
+		File: "lease/ask.go", Func: "Ask.Answered",
+		Old: " && st.Once", New: "",
 		Dir: ".", Run: "TestRule5BusyClaimIsWithdrawnOnlyIfDuplicatesArePossible",
 	},
 
@@ -148,7 +167,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Grants carry the ticket.
 	{
 		Name: "a grant with any ticket is accepted",
-		Mark: "grant-ticket", Old: ", ticket != k.Ticket:", New: ":",
+		File: "internal/lines/book.go", Func: "Book.Given",
+		Old: ", ticket != k.Ticket:", New: ":",
 		Dir: "redisstore", Run: "TestDelayedGrantIsIgnoredAfterRejoin",
 	},
 
@@ -156,7 +176,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Its first unconfirmed grant removes all of its waiters.
 	{
 		Name: "a frozen process is granted once for each of its waiters",
-		Mark: "frozen-process-once", Old: "      if e and e.channel == channel then remove(all[i]) end\n", New: "",
+		File: "redisstore/internal/protocol/scripts/queue.lua",
+		Old:  "      if e and e.channel == channel then remove(all[i]) end\n", New: "",
 		Dir: "redisstore", Run: "TestAFrozenProcess",
 	},
 
@@ -164,7 +185,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Every wait also has a timer.
 	{
 		Name: "simulation: waiters do not poll when the lease expires",
-		Mark: "wake-at-lease-end", Old: "	return min(left, fallbackPoll)", New: "	return time.Hour + min(left, fallbackPoll)",
+		File: "internal/lines/book.go", Func: "Book.pollDelay",
+		Old: "	return min(left, fallbackPoll)", New: "	return time.Hour + min(left, fallbackPoll)",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
 
@@ -172,12 +194,14 @@ var hazardMutants = []Mutant{
 	// Safeguard: It waits until that holder's lease would have expired.
 	{
 		Name: "a known holder does not delay a degraded hold",
-		Mark: "degrade-known-holder", Old: "elapsed.Now() < k.heldUntil", New: "false",
+		File: "degrade/claims.go", Func: "Store.waitForKnownHolder",
+		Old: "elapsed.Now() < k.heldUntil", New: "false",
 		Dir: "degrade", Run: "TestWaiterFallsBackWhenItsHoldersLeaseWouldHaveExpired",
 	},
 	{
 		Name: "a known holder does not delay the report of an outage",
-		Mark: "waiter-known-holder", Old: "elapsed.Now().Add(ttl)", New: "elapsed.Now()",
+		File: "acquire_failure.go", Func: "attempt.assumeHeld",
+		Old: "elapsed.Now().Add(ttl)", New: "elapsed.Now()",
 		Dir: "cmd/redlatch/internal/agent", Run: "TestKnownHolderOutranksAnOutage",
 	},
 
@@ -185,7 +209,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: Each run_id has one vote.
 	{
 		Name: "one server votes twice",
-		Mark: "one-vote-a-server", Old: "id != \"\" && id == st.Node.ID", New: "id == \"unused\"",
+		File: "quorum/round.go", Func: "Store.learn",
+		Old: "id != \"\" && id == st.Node.ID", New: "id == \"unused\"",
 		Dir: "quorum", Run: "TestOneServerHasOneVote|TestDuplicateServerIsDetectedLater",
 	},
 
@@ -193,7 +218,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: A second round stores the fence on a majority that still holds the lock.
 	{
 		Name: "the second round counts a server that lost the lock",
-		Mark: "raised-member-holds", Old: "	if !held {\n", New: "	if false {\n",
+		File: "internal/vote/acquire.go", Func: "Acquire.Raised",
+		Old: "	if !held {\n", New: "	if false {\n",
 		Dir: "internal/vote", Run: "TestFencesInAllInterleavings|TestFencesInRandomInterleavings",
 	},
 
@@ -201,7 +227,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: They yield to a holder's reservation.
 	{
 		Name: "waiters starve a holder",
-		Mark: "holder-priority", Old: "u.holds &&", New: "false &&",
+		File: "engine/reserve.go", Func: "update.reserve",
+		Old: "u.holds &&", New: "false &&",
 		Dir: "engine", Run: "TestWaitersDoNotStarveHolders|TestNewHolderPrecedesWaiters",
 	},
 }

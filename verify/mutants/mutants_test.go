@@ -14,16 +14,14 @@ import (
 
 const root = "../.."
 
-// A change to marked code must also update its mutants.
+// A change to mutated code must also update its mutants.
 func TestEveryMutantApplies(t *testing.T) {
 	tree, err := Open(root)
 	if err != nil {
 		t.Fatal(err)
 	}
-	used := make(map[string]bool)
 	names := make(map[string]bool)
 	for _, m := range All() {
-		used[m.Mark] = true
 		if names[m.Name] {
 			t.Errorf("duplicate mutant name %q", m.Name)
 		}
@@ -35,43 +33,46 @@ func TestEveryMutantApplies(t *testing.T) {
 			t.Errorf("%s: %v", m.Name, err)
 		}
 	}
-	for mark, file := range tree.files {
-		if !used[mark] {
-			t.Errorf("%s: no mutant has the mark %q", file, mark)
-		}
-	}
 }
 
-// A mutant applies only at its marked line.
-func TestAMutantFindsItsLine(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "lock.go")
-	write := func(text string) *Tree {
-		t.Helper()
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
+func TestMutantAppliesOnlyToUniqueTextInItsFunction(t *testing.T) {
+	const (
+		goText = "package p\n\n// f reports whether it is free.\nfunc f() bool { return free }\n\n" +
+			"func (l *lock[T]) f() bool {\n\treturn free\n}\n\nfunc twice() bool { return free || free }\n\nfunc none() {}\n"
+		pythonText = "class Lock:\n    @overload\n    def f(self): ...\n\n    async def f(\n        self,\n    ):\n        return free\n\n" +
+			"    def none(self): ...\n\n    def f2(self):\n        return free\n\n\ndef f():\n    return free\n"
+		doesNotApply = 0
+	)
+	for _, test := range []struct {
+		file, text, function string
+		wantLine             int
+	}{
+		{"a.go", goText, "f", 4},
+		{"a.go", goText, "lock.f", 7},
+		{"a.go", goText, "twice", doesNotApply},
+		{"a.go", goText, "none", doesNotApply},
+		{"a.go", goText, "absent", doesNotApply},
+		{"a.go", goText, "", doesNotApply},
+		{"a.py", pythonText, "Lock.f", 8},
+		{"a.py", pythonText, "f", 17},
+		{"a.py", pythonText, "Lock.none", doesNotApply},
+		{"a.py", pythonText, "f2", doesNotApply},
+		{"a.lua", "local a\nreturn free\n", "", 2},
+		{"a.lua", "return held\n", "", doesNotApply},
+	} {
+		m := Mutant{File: test.file, Func: test.function, Old: "free", New: "CHANGED"}
+		got, err := m.change(test.text)
+		if test.wantLine == doesNotApply {
+			if err == nil {
+				t.Errorf("%s, %q: the mutant was applied:\n%s", test.file, test.function, got)
+			}
+			continue
 		}
-		tree, err := Open(dir)
-		if err != nil {
-			t.Fatal(err)
+		lines := strings.Split(test.text, "\n")
+		lines[test.wantLine-1] = strings.Replace(lines[test.wantLine-1], m.Old, m.New, 1)
+		if want := strings.Join(lines, "\n"); err != nil || got != want {
+			t.Errorf("%s, %q: changed to %q, %v; want %q", test.file, test.function, got, err, want)
 		}
-		return tree
-	}
-	m := Mutant{Mark: "b", Old: "if free {\n\treturn", New: "if true {\n\treturn"}
-	tree := write("if free {\n\treturn // mutant: a\n}\nif free { // why // mutant: b\n\treturn\n}\n")
-	if _, err := tree.mutate(m); err == nil {
-		t.Error("Old matched across an ordinary comment")
-	}
-	const text = "if free {\n\treturn // mutant: a\n}\nif free { // mutant: b\n\treturn\n}\n"
-	tree = write(text)
-	if got, err := tree.mutate(m); err != nil || got != "if free {\n\treturn\n}\nif true {\n\treturn\n}\n" {
-		t.Errorf("changed to %q, %v", got, err)
-	}
-	if _, err := tree.mutate(Mutant{Mark: "a", Old: "if free", New: "if true"}); err == nil {
-		t.Error("mutant was applied to an unmarked line")
-	}
-	if _, err := tree.mutate(Mutant{Mark: "c", Old: "if free", New: "if true"}); err == nil {
-		t.Error("an unknown mark was accepted")
 	}
 }
 
@@ -169,11 +170,8 @@ func TestOnlyAFailedPythonTestKillsAMutant(t *testing.T) {
 }
 
 func TestPythonMutantChangesOnlyACopyOfThePackage(t *testing.T) {
-	const source = "if free:  # mutant: a\n    pass\n"
-	files := fstest.MapFS{
-		"python/src/redlatch/_lock.py":   {Data: []byte(source)},
-		"python/build/redlatch/_lock.py": {Data: []byte(source)}, // its mark is not a duplicate
-	}
+	const file, source = "python/src/redlatch/_lock.py", "if free:\n    pass\n"
+	files := fstest.MapFS{file: {Data: []byte(source)}}
 	original, changed := t.TempDir(), t.TempDir()
 	if err := os.CopyFS(original, files); err != nil {
 		t.Fatal(err)
@@ -182,7 +180,7 @@ func TestPythonMutantChangesOnlyACopyOfThePackage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	module, err := tree.copyPythonPackage(Mutant{Mark: "a", Old: "free", New: "True"}, changed)
+	module, err := tree.copyPythonPackage(Mutant{File: file, Old: "free", New: "True"}, changed)
 	if err != nil || module != "redlatch._lock" {
 		t.Fatalf("changed the module %q, %v", module, err)
 	}

@@ -62,7 +62,7 @@ func (t *Tree) testOne(ctx context.Context, m Mutant, limit time.Duration) (deta
 	return verdict(m, output, err)
 }
 
-// goTest runs the tests of m. An overlay replaces the marked file, so the source is not modified
+// goTest runs the tests of m. An overlay replaces m's file, so the source is not modified
 // and the build cache applies. It is passed in GOFLAGS to reach the programs that tests build.
 func (t *Tree) goTest(ctx context.Context, m Mutant, limit time.Duration) (output string, err error) {
 	changed, err := t.mutate(m)
@@ -75,7 +75,7 @@ func (t *Tree) goTest(ctx context.Context, m Mutant, limit time.Duration) (outpu
 	}
 	defer os.RemoveAll(dir)
 	file, overlay := filepath.Join(dir, "source"), filepath.Join(dir, "overlay.json")
-	replace, err := json.Marshal(map[string]any{"Replace": map[string]string{t.files[m.Mark]: file}})
+	replace, err := json.Marshal(map[string]any{"Replace": map[string]string{t.path(m.File): file}})
 	if err := errors.Join(err, os.WriteFile(file, []byte(changed), 0o600), os.WriteFile(overlay, replace, 0o600)); err != nil {
 		return "", err
 	}
@@ -132,7 +132,7 @@ func (t *Tree) copyPythonPackage(m Mutant, dir string) (module string, err error
 		return "", err
 	}
 	source := t.path(pythonSourceDir)
-	file, err := filepath.Rel(source, t.files[m.Mark])
+	file, err := filepath.Rel(source, t.path(m.File))
 	if err != nil {
 		return "", err
 	}

@@ -62,7 +62,7 @@ func Classify(client any) (ClientKind, error) {
 	if inner == nil {
 		return ClientKind{}, nil
 	}
-	kind, err := Classify(inner) // mutant: wrapper-has-kind
+	kind, err := Classify(inner)
 	kind.Direct, kind.ResentAfter = false, 0
 	return kind, err
 }

@@ -89,7 +89,7 @@ func (b *ReplicaWait) Confirmed() error {
 		b.r.saw(b.info.Val())
 	}
 	need := b.r.needed()
-	if have := int(b.waited.Val()); need == 0 || have < need { // mutant: enough-replicas
+	if have := int(b.waited.Val()); need == 0 || have < need {
 		return b.r.TooFew(have, need)
 	}
 	return nil

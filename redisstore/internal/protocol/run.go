@@ -32,7 +32,7 @@ func newBatchScript(text string) Script {
 	return s
 }
 
-func unknownScript(err error) bool { return ServerCode(err) == "NOSCRIPT" } // mutant: script-reload
+func unknownScript(err error) bool { return ServerCode(err) == "NOSCRIPT" }
 
 // Run runs the script and returns the fields of its response.
 func (s Script) Run(ctx context.Context, c Conn, keys []string, args ...any) ([]any, error) {

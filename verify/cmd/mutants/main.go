@@ -47,16 +47,15 @@ func run() (code int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	files := tree.Marks()
 	chosen := slices.DeleteFunc(mutants.All(), func(m mutants.Mutant) bool {
-		return !pattern.MatchString(m.Name) && !pattern.MatchString(files[m.Mark])
+		return !pattern.MatchString(m.Name) && !pattern.MatchString(m.File)
 	})
 	if len(chosen) == 0 {
 		return 0, fmt.Errorf("no mutant matches %q: see -list", *only)
 	}
 	if *list {
 		for _, m := range chosen {
-			fmt.Printf("%-70s %s\n", m.Name, files[m.Mark])
+			fmt.Printf("%-70s %s\n", m.Name, m.File)
 		}
 		return 0, nil
 	}

@@ -128,7 +128,7 @@ class _Campaign:
             retryable = isinstance(error, (LockLost, Unavailable))
         else:
             retryable = self._held._hold.loss is not None or self._is_outage(error)
-            if _platform.now() - self._elected > _STABLE_TERM:  # mutant: py-stable-term
+            if _platform.now() - self._elected > _STABLE_TERM:
                 self._failures = 0
         if not retryable or self._closed():
             return False
@@ -142,7 +142,7 @@ class _Campaign:
     def _is_outage(self, error: BaseException) -> bool:
         if group := getattr(error, "exceptions", None):  # as from a TaskGroup
             return isinstance(group, tuple) and all(map(self._is_outage, group))
-        return isinstance(error, Unavailable) and error.name == self._name  # mutant: py-campaign
+        return isinstance(error, Unavailable) and error.name == self._name
 
     def _closed(self) -> bool:
         return self._agent is not None and self._agent.closed

@@ -38,4 +38,4 @@ def escape(text: str | bytes) -> str:
 
     digest = binascii.b2a_base64(hashlib.sha256(data).digest(), newline=False)
     suffix = "~" + digest.decode().rstrip("=").replace("+", "-").replace("/", "_")
-    return escaped[: _MAX_LENGTH - len(suffix)] + suffix  # mutant: py-escape
+    return escaped[: _MAX_LENGTH - len(suffix)] + suffix

@@ -10,13 +10,13 @@ local all_alone = redis.call('EXISTS', unpack(KEYS, n + 1)) == 0
 local tokens = redis.call('MGET', unpack(KEYS, 1, n))
 local result = { 0 }
 for i = 1, n do
-  if tokens[i] and string.find(tokens[i], ARGV[3 * i - 2], 1, true) == 1 -- mutant: batch-seal-compares
-    and (all_alone or redis.call('EXISTS', unpack(KEYS, n + 3 * i - 2, n + 3 * i)) == 0) then -- mutant: batch-seal-alone
+  if tokens[i] and string.find(tokens[i], ARGV[3 * i - 2], 1, true) == 1
+    and (all_alone or redis.call('EXISTS', unpack(KEYS, n + 3 * i - 2, n + 3 * i)) == 0) then
     redis.call('DEL', KEYS[i]) -- allowed when out of memory, and permits further writes
-    redis.call('SET', KEYS[n + 3 * i - 2], ARGV[3 * i - 1], 'PX', ARGV[3 * i]) -- mutant: batch-seal-writes
+    redis.call('SET', KEYS[n + 3 * i - 2], ARGV[3 * i - 1], 'PX', ARGV[3 * i])
     result[1] = result[1] + 1
   else
-    result[#result + 1] = i -- mutant: batch-seal-skips
+    result[#result + 1] = i
   end
 end
 return result

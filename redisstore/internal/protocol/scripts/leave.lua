@@ -8,7 +8,7 @@ local TURNS = 16      -- a gap follows this many consecutive handoffs,
 local TURNS_MS = 1000 -- or this much time
 
 read(redis.call('GET', lock))
-local token, share = holds(id) -- mutant: release-compares
+local token, share = holds(id)
 if token and only ~= '' and ticket_of(token) ~= only then token = nil end
 local before -- the response describes the state before the call
 local follows = false

@@ -63,7 +63,7 @@ local function settle(me)
     local all = redis.call('HGETALL', details)
     for i = 1, #all, 2 do
       local e = entry(all[i + 1])
-      if e and e.channel == channel then remove(all[i]) end -- mutant: frozen-process-once
+      if e and e.channel == channel then remove(all[i]) end
     end
   end
 end

@@ -4,8 +4,8 @@ local ttl = tonumber(ARGV[4])
 local fence = tonumber(ARGV[5]) -- if the claim is held, raise the last ticket to at least this
 
 read(redis.call('GET', lock))
-local held, share = holds(id) -- mutant: renewal-never-creates
-if held == token then -- the ID may have rejoined with another ticket -- mutant: renewal-whole-id
+local held, share = holds(id)
+if held == token then -- the ID may have rejoined with another ticket
   local left = extend(id, share, ttl)
   if not share then redis.call('HDEL', details, '!grant') end -- the grantee is alive
   if fence > 0 and fence > counter(redis.call('MGET', last)[1]) then
