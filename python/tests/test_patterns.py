@@ -1,4 +1,4 @@
-"""Runs every line of docs/python/patterns.md as printed."""
+"""Runs every line of the table of patterns in docs/migrating.md as printed."""
 
 import re
 from contextlib import closing, suppress
@@ -13,8 +13,9 @@ from restartable import HOST, RestartableRedis
 from support import assert_released, is_held, until
 from topologies import Sentinel
 
-PAGE = (REPOSITORY / "docs/python/patterns.md").read_text(encoding="utf-8")
-LINES = dict(re.findall(r"^\| (.+?) \| `(.+?)` \|", PAGE, re.MULTILINE))
+PAGE = (REPOSITORY / "docs/migrating.md").read_text(encoding="utf-8")
+[TABLE] = re.findall(r"(?s)\n\| you know .*?\n\n", PAGE)
+LINES = dict(re.findall(r"^\| (.+?) \| `(.+?)` \|", TABLE, re.MULTILINE))
 TESTED = set()
 
 
@@ -37,7 +38,7 @@ def store(environment, monkeypatch, name, redis_url):
 
 def test_every_row_has_a_test():
     assert set(LINES) == TESTED
-    assert len(LINES) == PAGE.count("\n| ") - 1
+    assert len(LINES) == TABLE.count("\n| ") - 1
 
 
 @rows("`SET NX PX`", "`SETNX`", "the watchdog", "a retry limit")

@@ -60,20 +60,20 @@ var commonSearches = []struct{ query, answer string }{
 	{"async lock", "python/#asyncio"},
 
 	// The words of filelock's users.
-	{"filelock", "python/equivalents/#filelock"},
-	{"blocking=False", "python/equivalents/#filelock"},
-	{"is_locked", "python/equivalents/#filelock"},
-	{"poll interval", "python/equivalents/#filelock"},
+	{"filelock", "migrating/#from-filelock"},
+	{"blocking=False", "migrating/#from-filelock"},
+	{"is_locked", "migrating/#from-filelock"},
+	{"poll interval", "migrating/#from-filelock"},
 	{"recursive lock", "python/features/#reentrant-recursive-lock"},
 	{"stale lock", "operations/troubleshooting/#a-lock-is-stuck-stale-or-not-released"},
 	{"force release", "command/#list-force-unlock-and-reserve-locks"},
 	{"thread safe", "python/#threads-and-child-processes"},
 
 	// The words of Redisson's users.
-	{"tryLock", "python/equivalents/#redisson"},
-	{"leaseTime", "python/equivalents/#redisson"},
-	{"watchdog", "python/equivalents/#redisson"},
-	{"multilock", "python/equivalents/#redisson"},
+	{"tryLock", "migrating/#from-redisson"},
+	{"leaseTime", "migrating/#from-redisson"},
+	{"watchdog", "migrating/#from-redisson"},
+	{"multilock", "migrating/#from-redisson"},
 	{"fair lock", "concepts/#fair-locks"},
 	{"read write lock", "python/features/#read-write-lock"},
 }

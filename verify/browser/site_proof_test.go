@@ -159,7 +159,7 @@ func (b *tab) saveViewport(name string) {
 
 func (s site) testSearch(t *testing.T) {
 	searches := []struct{ query, page string }{
-		{"SETNX", "python/patterns/"},
+		{"SETNX", "migrating/"},
 		{"keep_for", "python/cache/"},
 		{"exit code 75", "command/"},
 	}
