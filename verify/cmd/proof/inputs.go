@@ -53,7 +53,7 @@ var usedByTests = map[string]inputs{
 		files: []string{"README.md", "docs/...", "examples/billing/...", "examples/node/...", "examples/token/...", "fence/schema.sql", "packaging/..."},
 	}),
 	"cmd/redlatch/internal/metrics": {files: []string{"docs/operations/monitoring.md", "packaging/alerts.yml"}},
-	"cmd/redlatch/internal/runner":  {files: []string{"docs/operations/outages.md"}},
+	"cmd/redlatch/internal/runner":  {files: []string{"docs/concepts.md"}},
 	"pgstore":                       {files: []string{"docs/fencing.md", "docs/stores/README.md"}},
 	"python/tests/test_install.py":  distribution,
 	"verify/browser":                wholeTree, // the site shows the version, and links to any file

@@ -23,7 +23,7 @@ func TestSurvivableOutage(t *testing.T) {
 }
 
 func TestManualStatesTheSurvivableOutages(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/operations/outages.md")
+	page, err := os.ReadFile("../../../../docs/concepts.md")
 	if err != nil {
 		t.Fatal(err)
 	}
