@@ -19,7 +19,7 @@ var burstMutants = []Mutant{
 	},
 	{
 		Name: "in a burst, the withdrawals of an outage are sent together",
-		File: "hold_retrier.go", Func: "releaseRetrier.settle",
+		File: "internal/withdraw/retrier.go", Func: "Retrier.settle",
 		Old: "err != nil &&", New: "false &&",
 		Dir: ".", Run: "TestEndOfAnOutageCausesNoBurst",
 	},

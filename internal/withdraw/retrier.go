@@ -1,9 +1,9 @@
-package redlatch
+// Package withdraw removes the claims that a Locker no longer wants, after their callers have returned.
+package withdraw
 
 import (
 	"container/list"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -13,14 +13,26 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// MaxDelay is how long a failed acquisition waits for its claim to be withdrawn, so that it leaves
+// nothing in a healthy store when it returns.
+const MaxDelay = 25 * time.Millisecond
+
+// GroupSize limits the calls that a worker sends together. All workers then send about as many as a
+// store admits joins.
+type GroupSize int
+
+const (
+	// Batched is for a store that combines the calls for one name.
+	Batched GroupSize = 32
+
+	// Pooled is for a store that takes a connection for each call.
+	Pooled GroupSize = 3
+)
+
 const (
 	// retryInterval is short so that stale claims disappear soon after the store recovers.
 	retryInterval = 100 * time.Millisecond
 	retryWorkers  = 8
-
-	// These limit the calls that a worker sends together. All workers then send about as many as a
-	// store admits joins. A store that takes a connection for each call gets the smaller groups.
-	batchedGroupSize, pooledGroupSize = 32, 3
 
 	// maxPending limits memory use during an outage. Further failed acquisitions are not withdrawn:
 	// they are the least likely to have reached the store, and expire there if they did.
@@ -30,22 +42,25 @@ const (
 	closeGrace = 2 * time.Second
 )
 
-// releaseRetrier removes claims that a failed acquisition or release may have left in the store. It
+// Leave removes a claim from the store. It returns an error only if the call must be repeated.
+type Leave func(ctx context.Context, name, id string, seal lease.Seal) error
+
+// A Retrier removes claims that a failed acquisition or release may have left in the store. It
 // retries each until the store acknowledges it or its lease must have expired. A few workers serve
 // all claims, so an outage causes neither a goroutine per failure nor a burst of calls at its end.
 //
 // A store adds the claims of one name in batches. They must leave in batches too, or abandoned claims
 // fill its queue. A worker therefore sends a name's fresh withdrawals together.
-type releaseRetrier struct {
-	store     driver.Store
+type Retrier struct {
+	leave     Leave
 	latency   *renewal.Latency
-	groupSize int
+	groupSize GroupSize
 	work      sync.WaitGroup
 
 	mu      sync.Mutex
 	pending list.List // of *pendingRelease
 	workers int
-	stopAt  lease.Instant // 0 until close is called
+	stopAt  lease.Instant // 0 until Close is called
 
 	// fresh has each name's untried withdrawals, in the order of pending. It omits those that were
 	// pending during an outage.
@@ -56,47 +71,54 @@ type releaseRetrier struct {
 type pendingRelease struct {
 	values   context.Context
 	name, id string
-	seal     sealRequest
+	seal     func(now lease.Instant) lease.Seal
 	expires  lease.Instant
 	due      lease.Instant
 	failures int
 	tried    chan struct{} // if not nil, closed after the first call
 }
 
-// withdraw removes the claim of a failed acquisition, and waits briefly for the first call. The
+func noSeal(lease.Instant) lease.Seal { return lease.Seal{} }
+
+// NewRetrier returns a Retrier that calls leave, with timeouts that suit the store's latency.
+func NewRetrier(leave Leave, latency *renewal.Latency, groupSize GroupSize) *Retrier {
+	return &Retrier{leave: leave, latency: latency, groupSize: groupSize, fresh: make(map[string][]*list.Element)}
+}
+
+// Withdraw removes the claim of a failed acquisition, and waits briefly for the first call. The
 // returned channel is closed after that call, unless the withdrawal is dropped.
-func (r *releaseRetrier) withdraw(values context.Context, name, id string, expires lease.Instant) <-chan struct{} {
+func (r *Retrier) Withdraw(values context.Context, name, id string, expires lease.Instant) <-chan struct{} {
 	// A slow Join may have been applied long after it was sent, so allow time for one call.
 	expires = max(expires, elapsed.Now().Add(lease.ReleaseTimeout(r.latency.Latest())))
 	tried := make(chan struct{})
 	r.mu.Lock()
 	if r.pending.Len() < maxPending {
-		r.add(&pendingRelease{values: values, name: name, id: id, expires: expires, tried: tried})
+		r.add(&pendingRelease{values: values, name: name, id: id, seal: noSeal, expires: expires, tried: tried})
 	}
 	r.mu.Unlock()
-	awaitWithdrawal(tried)
+	Await(tried)
 	return tried
 }
 
-// release continues a release that got no response.
-func (r *releaseRetrier) release(values context.Context, name, id string, seal sealRequest, expires lease.Instant) {
+// Release continues a release that got no response. seal returns the seal for a call that is sent now.
+func (r *Retrier) Release(values context.Context, name, id string, seal func(now lease.Instant) lease.Seal, expires lease.Instant) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.add(&pendingRelease{values: values, name: name, id: id, seal: seal, expires: expires})
 }
 
-// awaitWithdrawal waits up to withdrawalWait for done, unless it is nil.
-func awaitWithdrawal(done <-chan struct{}) {
+// Await waits up to MaxDelay for done, unless it is nil.
+func Await(done <-chan struct{}) {
 	if done == nil {
 		return
 	}
 	select {
 	case <-done:
-	case <-time.After(withdrawalWait):
+	case <-time.After(MaxDelay):
 	}
 }
 
-func (r *releaseRetrier) add(p *pendingRelease) {
+func (r *Retrier) add(p *pendingRelease) {
 	if r.stopAt != 0 {
 		return // an Unlock that is repeated after Close must not start a goroutine
 	}
@@ -110,7 +132,7 @@ func (r *releaseRetrier) add(p *pendingRelease) {
 	}
 }
 
-func (r *releaseRetrier) run() {
+func (r *Retrier) run() {
 	for group := r.next(); group != nil; group = r.next() {
 		var calls sync.WaitGroup
 		for _, p := range group {
@@ -123,7 +145,7 @@ func (r *releaseRetrier) run() {
 }
 
 // next returns the oldest release and its companions, or nil if the worker must exit.
-func (r *releaseRetrier) next() []*pendingRelease {
+func (r *Retrier) next() []*pendingRelease {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	oldest := r.pending.Front()
@@ -133,7 +155,7 @@ func (r *releaseRetrier) next() []*pendingRelease {
 	}
 	p := r.pending.Remove(oldest).(*pendingRelease)
 	group, fresh := []*pendingRelease{p}, r.fresh[p.name]
-	for ; len(fresh) > 0 && len(group) < r.groupSize; fresh = fresh[1:] {
+	for ; len(fresh) > 0 && len(group) < int(r.groupSize); fresh = fresh[1:] {
 		if fresh[0] != oldest {
 			group = append(group, r.pending.Remove(fresh[0]).(*pendingRelease))
 		}
@@ -146,26 +168,19 @@ func (r *releaseRetrier) next() []*pendingRelease {
 }
 
 // try sends one Leave when it is due. It returns an error only if the call must be repeated.
-func (r *releaseRetrier) try(p *pendingRelease) error {
+func (r *Retrier) try(p *pendingRelease) error {
 	time.Sleep(p.due.Sub(elapsed.Now()))
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.values), lease.ReleaseTimeout(r.latency.Latest()))
 	defer cancel()
-	st, err := r.store.Leave(ctx, p.name, p.id, 0, p.seal.at(elapsed.Now()))
-	if err == nil {
-		ackTakeover(ctx, r.store, p.name, p.id, st.Seal)
-	}
+	err := r.leave(ctx, p.name, p.id, p.seal(elapsed.Now()))
 	if p.tried != nil {
 		close(p.tried)
-	}
-	applied := err == nil || driver.Done(err)
-	if applied || driver.Closed(err) || !errors.Is(storeError(ctx, err), ErrUnavailable) {
-		return nil
 	}
 	return err
 }
 
 // settle records the result of try.
-func (r *releaseRetrier) settle(p *pendingRelease, err error) {
+func (r *Retrier) settle(p *pendingRelease, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.outage = err != nil && !driver.Crowded(err)
@@ -181,10 +196,17 @@ func (r *releaseRetrier) settle(p *pendingRelease, err error) {
 	}
 }
 
-// close waits for the pending releases as long as the store keeps responding.
-func (r *releaseRetrier) close() {
+// Close waits for the pending releases as long as the store keeps responding.
+func (r *Retrier) Close() {
 	r.mu.Lock()
 	r.stopAt = elapsed.Now().Add(closeGrace)
 	r.mu.Unlock()
 	r.work.Wait()
+}
+
+// Len returns how many entries the Retrier keeps.
+func (r *Retrier) Len() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.fresh) + r.pending.Len()
 }
