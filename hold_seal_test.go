@@ -416,3 +416,26 @@ func TestAbandonAffectsOneReentrantHeld(t *testing.T) {
 func asSealed(err error) (*redlatch.SealedError, bool) {
 	return errors.AsType[*redlatch.SealedError](err)
 }
+
+func TestSealWaitsForABusyStoreWhileItsLeaseLasts(t *testing.T) {
+	for name, test := range map[string]struct {
+		ttl, busyFor, returnsWithin, early time.Duration
+		want                               error
+	}{
+		"the backlog ends": {30 * time.Second, 12 * time.Second, 12*time.Second + lease.CallTimeout, 0, nil},
+		"calls end early":  {30 * time.Second, 12 * time.Second, 12*time.Second + lease.CallTimeout, time.Microsecond, nil},
+		"the lease ends":   {30 * time.Second, time.Hour, 30*time.Second + lease.CallTimeout, 0, redlatch.ErrUnavailable},
+		"neither ends":     {time.Hour, time.Hour, lease.BusyTimeout + lease.CallTimeout, 0, redlatch.ErrUnavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := locker(t, crowdedStore{memstore.New(), time.Now().Add(test.busyFor), test.early}, redlatch.Config{})
+				held, began := mustLock(t, l, "n", redlatch.Options{TTL: test.ttl}), time.Now()
+				mustBe(t, held.Seal(time.Hour, "done"), test.want)
+				if took := time.Since(began); took > test.returnsWithin {
+					t.Errorf("Seal returned after %v, want at most %v", took, test.returnsWithin)
+				}
+			})
+		})
+	}
+}

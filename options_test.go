@@ -3,6 +3,7 @@ package redlatch_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
+	"github.com/redlatch/redlatch/once"
 )
 
 func TestRule7InvalidInputIsRejectedLocally(t *testing.T) {
@@ -151,4 +153,102 @@ func TestNilStoreIsRejected(t *testing.T) {
 		_, err := redlatch.New(store, redlatch.Config{})
 		mustBe(t, err, redlatch.ErrInvalid)
 	}
+}
+
+func TestMaxHoldBoundsTheWaitOfOthers(t *testing.T) {
+	for _, o := range []redlatch.Options{
+		{MaxHold: time.Millisecond},
+		{MaxHold: 2 * time.Second},
+		{MaxHold: 2 * time.Second, TTL: time.Hour, StopMargin: time.Second},
+		{MaxHold: 2 * time.Second, NoRenew: true},
+		{MaxHold: 29 * time.Second},
+		{MaxHold: 45 * time.Second},
+		{MaxHold: 10 * time.Minute, StopMargin: 5 * time.Second},
+	} {
+		t.Run(fmt.Sprint(o.MaxHold), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b, _ := pair(t)
+				start := time.Now()
+				hung := mustLock(t, a, "x", o)
+				next := mustLock(t, b, "x", redlatch.Options{})
+				blocked := time.Since(start)
+
+				// The holder has its StopMargin and about a second to stop.
+				least := o.MaxHold + o.StopMargin + time.Second/2
+				if most := least + time.Second; blocked < least || blocked > most {
+					t.Errorf("the next holder waited for %v, want %v to %v", blocked, least, most)
+				}
+				if loss := awaitLoss(t, hung); loss.Why != lease.HeldTooLong {
+					t.Errorf("lost because %v", &loss)
+				}
+				mustBe(t, hung.Unlock(), redlatch.ErrLost)
+				mustUnlock(t, next)
+			})
+		})
+	}
+}
+
+func TestWaitDoesNotShortenMaxHold(t *testing.T) {
+	for _, noRenew := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b, _ := pair(t)
+			first := mustLock(t, a, "x", redlatch.Options{})
+			time.AfterFunc(5*time.Second, func() { _ = first.Unlock() })
+			held := mustLock(t, b, "x", redlatch.Options{TTL: time.Hour, MaxHold: 20 * time.Second, NoRenew: noRenew})
+			if loss := awaitLoss(t, held); loss.Why != lease.HeldTooLong {
+				t.Errorf("NoRenew %v: lost because %v", noRenew, &loss)
+			}
+		})
+	}
+}
+
+func TestRenewDoesNotOutlastMaxHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, _ := pair(t)
+		start := time.Now()
+		hung := mustLock(t, a, "x", redlatch.Options{TTL: 10 * time.Second, MaxHold: 12 * time.Second, NoRenew: true})
+		time.Sleep(9 * time.Second)
+		mustBe(t, hung.Renew(t.Context(), time.Hour), nil)
+		mustUnlock(t, mustLock(t, b, "x", redlatch.Options{}))
+		if blocked := time.Since(start); blocked < 12*time.Second || blocked > 14*time.Second {
+			t.Errorf("the next holder waited for %v, want 12s to 14s", blocked)
+		}
+	})
+}
+
+func TestJobWithMaxHoldIsRecordedAfterAStall(t *testing.T) {
+	for _, maxHold := range []time.Duration{2 * time.Second, 29 * time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			store, runs := newSlowStore(0), 0
+			l := locker(t, store, redlatch.Config{})
+			job := func(ctx context.Context, held *redlatch.Held) (string, error) {
+				runs++
+				time.Sleep(maxHold - 100*time.Millisecond)
+				err := held.Renew(ctx, 0)
+				store.delay.Store(int64(3 * time.Second))
+				return "", err
+			}
+			o := once.Options{Lock: redlatch.Options{MaxHold: maxHold}}
+			_, first := once.Do(t.Context(), l, "x", once.After(time.Hour), o, job)
+			store.delay.Store(0)
+			_, second := once.Do(t.Context(), l, "x", once.After(time.Hour), o, job)
+			if first != nil || !errors.Is(second, once.ErrDone) {
+				t.Errorf("MaxHold %v: %d runs: %v, then %v", maxHold, runs, first, second)
+			}
+		})
+	}
+}
+
+func TestMaxHoldDoesNotLimitALeaseThatMaySeal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := locker(t, memstore.New(), redlatch.Config{})
+		for _, o := range []redlatch.Options{{HoldAtLeast: time.Second}, {OnSeal: lease.SealFail}} {
+			o.MaxHold = 2 * time.Second
+			held := mustLock(t, l, fmt.Sprint(o.OnSeal), o)
+			if left := time.Until(held.Until()); left < 20*time.Second {
+				t.Errorf("%+v: the lease ends in %v", o, left)
+			}
+			mustUnlock(t, held)
+		}
+	})
 }

@@ -1,4 +1,4 @@
-package redlatch_test
+package jobs_test
 
 import (
 	"context"
@@ -33,6 +33,21 @@ var (
 func succeedingJob(context.Context, *redlatch.Held) (string, error) { return "result", nil }
 func failingJob(context.Context, *redlatch.Held) (string, error)    { return "", errJobFailed }
 func loadText(context.Context) (string, error)                      { return "text", nil }
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func newLocker(t *testing.T, store driver.Store) *redlatch.Locker {
+	l := must(redlatch.New(store, redlatch.Config{}))
+	t.Cleanup(func() { wantErr(t, l.Close(context.Background()), nil) })
+	return l
+}
 
 // permanentCache is a flight.Cache for one goroutine, whose values never expire.
 type permanentCache map[string][]byte
@@ -104,7 +119,7 @@ func onServerAndQuorum(t *testing.T, test func(*testing.T, *redlatch.Locker)) {
 			synctest.Test(t, func(t *testing.T) {
 				store := open()
 				t.Cleanup(func() { store.Close() })
-				test(t, locker(t, store, redlatch.Config{}))
+				test(t, newLocker(t, store))
 			})
 		})
 	}
@@ -118,7 +133,7 @@ func TestEveryDerivedNameIsKnown(t *testing.T) {
 			used.Store(c.Name, nil)
 			return c.Send()
 		})
-		useEveryRecipe(t.Context(), locker(t, store, redlatch.Config{}))
+		useEveryRecipe(t.Context(), newLocker(t, store))
 		for _, name := range slices.Concat(derivedNames(), []string{"x", "x@period"}) {
 			if _, ok := used.LoadAndDelete(name); !ok {
 				t.Errorf("no recipe used %q", name)
@@ -164,22 +179,22 @@ func TestOnlyItsJobsResetClearsAnAttempt(t *testing.T) {
 		ctx, group := t.Context(), must(flight.New(l, flight.Options{}))
 		run := func() error { return errorOf(once.Do(ctx, l, "x", dayWindow, once.Options{Attempts: 1}, failingJob)) }
 		reset := func(name string) error { return errorOf(once.Reset(ctx, l, name, dayWindow, time.Now())) }
-		mustBe(t, run(), errJobFailed)
+		wantErr(t, run(), errJobFailed)
 		if err := errors.Join(reset("x#1"), group.Forget(ctx, "x#1", time.Hour), group.Forget(ctx, "x", time.Hour)); err != nil {
 			t.Fatal(err)
 		}
-		mustBe(t, run(), once.ErrSpent)
+		wantErr(t, run(), once.ErrSpent)
 		if err := reset("x"); err != nil {
 			t.Fatal(err)
 		}
-		mustBe(t, run(), errJobFailed)
+		wantErr(t, run(), errJobFailed)
 	})
 }
 
 // Every release has written an attempt in this form.
 func TestResetClearsTheAttemptOfAnEarlierRelease(t *testing.T) {
 	onServerAndQuorum(t, func(t *testing.T, l *redlatch.Locker) {
-		if err := mustLock(t, l, "x#20", redlatch.Options{}).Seal(time.Hour, `{"by":"app@web-1","begun":1796000000000}`); err != nil {
+		if err := must(l.Lock(t.Context(), "x#20", redlatch.Options{})).Seal(time.Hour, `{"by":"app@web-1","begun":1796000000000}`); err != nil {
 			t.Fatal(err)
 		}
 		for _, want := range []bool{true, false} {

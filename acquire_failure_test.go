@@ -14,9 +14,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/testing/hookstore"
-	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
-	"github.com/redlatch/redlatch/once"
 )
 
 // slowStore applies each call after a delay, unless its context ends first.
@@ -149,43 +147,6 @@ func TestLostRaceIsTheCauseOfAFailedWait(t *testing.T) {
 	}
 }
 
-func TestJobWithMaxHoldIsRecordedAfterAStall(t *testing.T) {
-	for _, maxHold := range []time.Duration{2 * time.Second, 29 * time.Second, time.Minute} {
-		synctest.Test(t, func(t *testing.T) {
-			store, runs := newSlowStore(0), 0
-			l := locker(t, store, redlatch.Config{})
-			job := func(ctx context.Context, held *redlatch.Held) (string, error) {
-				runs++
-				time.Sleep(maxHold - 100*time.Millisecond)
-				err := held.Renew(ctx, 0)
-				store.delay.Store(int64(3 * time.Second))
-				return "", err
-			}
-			o := once.Options{Lock: redlatch.Options{MaxHold: maxHold}}
-			_, first := once.Do(t.Context(), l, "x", once.After(time.Hour), o, job)
-			store.delay.Store(0)
-			_, second := once.Do(t.Context(), l, "x", once.After(time.Hour), o, job)
-			if first != nil || !errors.Is(second, once.ErrDone) {
-				t.Errorf("MaxHold %v: %d runs: %v, then %v", maxHold, runs, first, second)
-			}
-		})
-	}
-}
-
-func TestMaxHoldDoesNotLimitALeaseThatMaySeal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := locker(t, memstore.New(), redlatch.Config{})
-		for _, o := range []redlatch.Options{{HoldAtLeast: time.Second}, {OnSeal: lease.SealFail}} {
-			o.MaxHold = 2 * time.Second
-			held := mustLock(t, l, fmt.Sprint(o.OnSeal), o)
-			if left := time.Until(held.Until()); left < 20*time.Second {
-				t.Errorf("%+v: the lease ends in %v", o, left)
-			}
-			mustUnlock(t, held)
-		}
-	})
-}
-
 // One hung master of a cluster makes each batch of renewals run until its timeout.
 func TestSlowBatchesDoNotDelayOtherRenewals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -199,6 +160,38 @@ func TestSlowBatchesDoNotDelayOtherRenewals(t *testing.T) {
 		time.Sleep(12 * time.Second)
 		if sent.Load() < 5000 || !last.Valid() {
 			t.Errorf("%d of 5000 renewals were sent 2s after they were due", sent.Load())
+		}
+	})
+}
+
+func TestClosedClientIsNotRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		errClient := errors.New("the client is closed")
+		closed := make(chan struct{})
+		l, err := redlatch.New(hookstore.New(memstore.New(), func(_ context.Context, c hookstore.Call) error {
+			select {
+			case <-closed:
+				return &driver.Fault{Kind: driver.Unavailable, Err: errClient, Closed: true}
+			default:
+				return c.Send()
+			}
+		}), redlatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustLock(t, l, "held", redlatch.Options{})
+
+		began := time.Now()
+		err = l.Do(t.Context(), "job", redlatch.Options{}, func(context.Context, *redlatch.Held) error {
+			close(closed)
+			return nil
+		})
+		mustBe(t, err, redlatch.ErrNotReleased)
+		_, err = l.TryLock(t.Context(), "withdrawn", redlatch.Options{})
+		mustBe(t, err, redlatch.ErrUnavailable, errClient)
+		mustBe(t, l.Close(t.Context()), redlatch.ErrUnavailable, errClient)
+		if took := time.Since(began); took != 0 {
+			t.Errorf("the calls took %v", took)
 		}
 	})
 }

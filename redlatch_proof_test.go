@@ -4,6 +4,7 @@ package redlatch_test
 
 import (
 	"context"
+	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -37,3 +38,5 @@ func TestBusyProcessKeepsItsLock(t *testing.T) {
 	stopped.Store(true)
 	spinners.Wait()
 }
+
+func TestLockersKeepTheirPromisesWithNewSeeds(t *testing.T) { playSeeds(t, rand.Uint64N(1e9), 2000) }
