@@ -61,7 +61,7 @@ func TestSiteBuildRejectsMistakes(t *testing.T) {
 		{"missing image", page, "![text](absent.png)", "absent.png"},
 		{"missing heading on the same page", page, "[text](#absent)", "anchor does not exist"},
 		{"missing heading on another page", page, "[text](fencing.md#absent)", "anchor does not exist"},
-		{"missing heading outside the manual", page, "[text](../SECURITY.md#absent)", "#absent"},
+		{"missing heading outside the manual", page, "[text](../.github/SECURITY.md#absent)", "#absent"},
 		{"page outside the navigation", "docs/new.md", "# New", "docs/new.md is not in the navigation"},
 		{"undocumented function", module, "def new(): ...\n__all__ += ['new']", "redlatch.new has no docstring"},
 		{"undocumented constant", module, "NEW = 1\n__all__ += ['NEW']", "redlatch.NEW has no docstring"},

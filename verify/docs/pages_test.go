@@ -17,7 +17,7 @@ import (
 const root = "../.."
 
 // markdownFiles returns the text of every Markdown file, keyed by its path relative to the
-// repository root. It skips hidden directories, build output and installed packages.
+// repository root. It skips build output, installed packages, and hidden directories except .github.
 func markdownFiles(t *testing.T) map[string]string {
 	t.Helper()
 	generated := []string{"build", "dist", "node_modules", "site-packages"}
@@ -26,7 +26,8 @@ func markdownFiles(t *testing.T) map[string]string {
 		if err != nil || path == "." {
 			return err
 		}
-		ignored := strings.HasPrefix(entry.Name(), ".") || slices.Contains(generated, entry.Name())
+		isHidden := strings.HasPrefix(entry.Name(), ".") && path != ".github"
+		ignored := isHidden || slices.Contains(generated, entry.Name())
 		if entry.IsDir() && ignored {
 			return fs.SkipDir
 		}
@@ -41,13 +42,13 @@ func markdownFiles(t *testing.T) map[string]string {
 	return texts
 }
 
-// pages is like markdownFiles, but returns only the manual and the repository's top-level pages.
+// pages is like markdownFiles, but returns only the manual, the top-level pages and the contributor's guides.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
-	topLevel := []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "DEVELOPING.md", "RELEASING.md", "SECURITY.md"}
+	topLevel := []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md"}
 	texts := markdownFiles(t)
 	maps.DeleteFunc(texts, func(path, _ string) bool {
-		return !strings.HasPrefix(path, "docs/") && !slices.Contains(topLevel, path)
+		return !strings.HasPrefix(path, "docs/") && !strings.HasPrefix(path, ".github/") && !slices.Contains(topLevel, path)
 	})
 	return texts
 }

@@ -85,7 +85,7 @@ func TestEditRepeatsOnlyThePartsThatItCanAffect(t *testing.T) {
 		{name: "a test of that definition", file: "verify/cmd/proof/main_test.go", repeats: anyGoEdit},
 
 		{name: "the changelog", file: "CHANGELOG.md", repeats: anyEdit},
-		{name: "a page for maintainers", file: "RELEASING.md", repeats: anyEdit},
+		{name: "a page for maintainers", file: ".github/RELEASING.md", repeats: anyEdit},
 		{name: "a workflow", file: ".github/workflows/ci.yml", repeats: anyEdit},
 		{
 			name: "a page whose examples a proof runs", file: "docs/python/workers.md",

@@ -16,7 +16,7 @@
 // if a selected proof did not complete.
 //
 // With -release, it runs all that a release requires: the stages of .ci/run, the tests for Windows,
-// the builds for every platform and both sets. It records each pass in .release-check, skips the
+// the builds for every platform and both sets. It records each pass in verify/.release-check, skips the
 // parts that have passed with the same inputs, and ends with a table. With -status, it only prints
 // that table. Both exit with 2 if a part is missing.
 package main
