@@ -73,9 +73,15 @@ def assert_works(python, scripts):
     assert package.startswith(DECLARED_VERSION.replace("-", "."))
 
 
+def git_requirement():
+    """Return the README's argument of pip, with this clone in place of the public repository."""
+    [printed] = re.findall(r"pip install '(.*?)'", pages.example("README.md", "git+", "sh"))
+    return printed.replace("https://github.com/redlatch/redlatch", REPOSITORY.as_uri())
+
+
 @pytest.mark.parametrize(
     "args",
-    [[SOURCE], ["--editable", SOURCE], [f"git+{REPOSITORY.as_uri()}#subdirectory=python"]],
+    [[SOURCE], ["--editable", SOURCE], [git_requirement()]],
     ids=["directory", "editable", "git"],
 )
 def test_install_from_source(python, args):
@@ -85,6 +91,16 @@ def test_install_from_source(python, args):
 
 def test_install_wheel(python, wheel):
     install(python, "--no-index", "--find-links", wheel.parent, "redlatch", env=without_go())
+    assert_works(python, python.parent)
+
+
+def test_install_wheel_that_pip_built(python, tmp_path):
+    page = (REPOSITORY / "docs/install.md").read_text(encoding="utf-8")
+    [build_args] = re.findall(r"`pip (wheel .*?)`", page)
+    [install_args] = re.findall(r"`pip install (--no-index .*?)`", page)
+    (tmp_path / "python").symlink_to(SOURCE)
+    output(sys.executable, "-m", "pip", *build_args.split())
+    install(python, *install_args.split(), env=without_go())
     assert_works(python, python.parent)
 
 
