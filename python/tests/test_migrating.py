@@ -33,7 +33,7 @@ def row(task):
 
 @pytest.fixture
 def url(redis_url):
-    return redis_url + "?key_template={name}"
+    return redis_url + "?prefix="
 
 
 @pytest.fixture
@@ -282,17 +282,6 @@ def test_waiters_of_both_libraries_acquire(r, locks, name):
         assert not old.done() and not new.done()
         held.release()
         old.result(), new.result()
-
-
-def test_example_of_a_manual_port(redis_url, r):
-    example = pages.example(PAGE, "update_order()")
-    old_lock = r.lock("orders/42", timeout=LONG, blocking=False)
-    results = []
-    scope = {"update_order": lambda: results.append(old_lock.acquire())}
-    exec(example.replace("redis://redis-1", redis_url), scope)
-    with scope["locks"] as locks, old_lock, pytest.raises(redlatch.LockHeld):
-        locks.acquire("orders/42", wait=0)
-    assert results == [False]
 
 
 def test_example_for_django_redis(redis_url, name, start):

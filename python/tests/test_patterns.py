@@ -9,7 +9,7 @@ import redis
 import pages
 import redlatch
 from golang import REPOSITORY
-from restartable import HOST, RestartableRedis
+from restartable import HOST, RestartableRedis, free_port
 from support import assert_released, is_held, until
 from topologies import Sentinel
 
@@ -26,6 +26,7 @@ def rows(*patterns):
 
 def run(source, **variables):
     variables.update(redlatch=redlatch, is_held=is_held)
+    variables.setdefault("locks", redlatch)  # as in a program with no deployed lock
     exec(source, variables)
     return variables
 
@@ -34,6 +35,19 @@ def run(source, **variables):
 def store(environment, monkeypatch, name, redis_url):
     monkeypatch.setenv("REDLATCH_URL", redis_url)
     monkeypatch.setenv("REDLATCH_NAMESPACE", name)
+
+
+@pytest.fixture
+def connect(store, monkeypatch, request):
+    """A function that runs a line that creates a client, and returns the client."""
+    monkeypatch.delenv("REDLATCH_NAMESPACE")
+
+    def run_line(line):
+        locks = run(line)["locks"]
+        request.addfinalizer(locks.close)
+        return locks
+
+    return run_line
 
 
 def test_every_row_has_a_test():
@@ -51,7 +65,7 @@ def test_block_holds_the_lock(line):
 @rows("`SETNX`", "a retry limit")
 def test_held_lock_is_refused(line):
     with closing(redlatch.Client()) as other:
-        other.acquire("orders/42").detach(ttl=3600)
+        other.acquire("job:report").detach(ttl=3600)
     with pytest.raises(redlatch.LockHeld):
         run(f"{line} pass")
 
@@ -59,15 +73,15 @@ def test_held_lock_is_refused(line):
 @rows("the release script")
 def test_release(line):
     assert run(line)["held"].fence > 0
-    assert_released("orders/42")
+    assert_released("job:report")
 
 
 @rows("a reentrant lock")
 def test_inner_block_leaves_the_lock_held(line):
-    assert run(f"{line}\n  {line} pass\n  after = is_held('orders/42')")["after"]
+    assert run(f"{line}\n  {line} pass\n  after = is_held('job:report')")["after"]
 
 
-@rows("a dedup key")
+@rows("a dedup key, or a lock with no release")
 def test_only_the_first_delivery_is_handled(line):
     assert run(f"for i in range(3):\n  {line} handled.append(i)", handled=[])["handled"] == [0]
 
@@ -104,34 +118,45 @@ def test_stock_is_not_oversold(line, private_redis_url):
 
 @pytest.mark.proof
 @rows("Redlock")
-def test_redlock_survives_a_stopped_server(line, request, tmp_path):
+def test_redlock_survives_a_stopped_server(line, connect, request, tmp_path):
     def can_lock():
-        with suppress(redlatch.Unavailable), redlatch.lock("orders/42"):
+        with suppress(redlatch.Unavailable), locks.lock("job:report"):
             return True
         return False
 
     servers = [RestartableRedis(tmp_path) for _ in range(3)]
     for each in servers:
         request.addfinalizer(each.stop)
-    run(line.replace("h1,h2,h3", ",".join(f"{HOST}:{each.port}" for each in servers)))
+    locks = connect(line.replace("h1,h2,h3", ",".join(f"{HOST}:{each.port}" for each in servers)))
     until(can_lock)
     servers.pop().stop()
     until(can_lock)
-    with redlatch.lock("orders/43"):
-        assert all(each.call("KEYS", "lock:*/orders/43") for each in servers)
+    with locks.lock("job:export"):
+        assert all(each.call("EXISTS", "job:export") for each in servers)
 
 
 @pytest.mark.proof
 @rows("Sentinel")
-def test_lock_survives_a_sentinel_failover(line, request, tmp_path):
+def test_lock_survives_a_sentinel_failover(line, connect, request, tmp_path):
     topology = Sentinel(tmp_path)
     request.addfinalizer(topology.stop)
-    run(line.replace("s1,s2,s3", topology.address))
-    held = redlatch.acquire("orders/42")
+    locks = connect(line.replace("s1,s2,s3", topology.address))
+    held = locks.acquire("job:report")
     topology.fail_over(planned=False)
     held.check()
-    assert topology.master.call("KEYS", "lock:*/orders/42")
-    assert redlatch.who("orders/42").holders[0].fence == held.fence
+    assert topology.master.call("EXISTS", "job:report")
+    assert locks.who("job:report").holders[0].fence == held.fence
+
+
+@pytest.mark.proof
+@rows("Cluster")
+def test_cluster_keeps_the_key(line, connect, request, tmp_path):
+    node = RestartableRedis(tmp_path, "cluster-enabled yes", f"cluster-port {free_port()}")
+    request.addfinalizer(node.stop)
+    node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    until(lambda: "cluster_state:ok" in node.call("CLUSTER", "INFO"))
+    with connect(line.replace("h1,h2,h3", f"{HOST}:{node.port}")).lock("job:report"):
+        assert node.call("EXISTS", "job:report")
 
 
 @rows("Redis is down")
@@ -142,8 +167,7 @@ def test_outage_is_caught(line):
 
 
 @rows("monitoring hold times")
-def test_hold_time_is_reported(line, capsys):
-    run(line)
-    with redlatch.lock("orders/42"):
+def test_hold_time_is_reported(line, capsys, connect, name, redis_url):
+    with connect(line.replace("redis://redis-1", redis_url)).lock(name):
         pass
-    assert "kind='released', name='orders/42', seconds=" in capsys.readouterr().out
+    assert f"kind='released', name='{name}', seconds=" in capsys.readouterr().out

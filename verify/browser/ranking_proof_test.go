@@ -51,6 +51,13 @@ var commonSearches = []struct{ query, answer string }{
 	{"rename lock", "operations/moving/#rename-a-lock-or-change-a-namespace"},
 	{"rotate password", "operations/configuration/#rotate-a-password-or-a-certificate"},
 
+	// The words of Redis tutorials.
+	{"watchdog", "migrating/#replace-setnx-a-watchdog-or-another-pattern"},
+	{"roll back", "migrating/#roll-back"},
+	{"connection pool", "stores/redis/#connection-pools-and-threads-in-python"},
+	{"WATCH MULTI", "stores/redis/#plain-a-server-that-denies-scripts"},
+	{"cluster", "stores/redis-replicated/#cluster"},
+
 	// The words of redis-py's users.
 	{"blocking_timeout", "reference/python/#redlatch.redis_py.Lock.acquire"},
 	{"LockNotOwnedError", "migrating/#from-redis-py"},
@@ -60,20 +67,19 @@ var commonSearches = []struct{ query, answer string }{
 	{"async lock", "python/#asyncio"},
 
 	// The words of filelock's users.
-	{"filelock", "migrating/#from-filelock"},
-	{"blocking=False", "migrating/#from-filelock"},
-	{"is_locked", "migrating/#from-filelock"},
-	{"poll interval", "migrating/#from-filelock"},
+	{"filelock", "migrating/#from-filelock-or-redisson"},
+	{"blocking=False", "migrating/#from-filelock-or-redisson"},
+	{"is_locked", "migrating/#from-filelock-or-redisson"},
+	{"poll interval", "migrating/#from-filelock-or-redisson"},
 	{"recursive lock", "python/features/#reentrant-recursive-lock"},
 	{"stale lock", "operations/troubleshooting/#a-lock-is-stuck-stale-or-not-released"},
 	{"force release", "command/#list-force-unlock-and-reserve-locks"},
 	{"thread safe", "python/#threads-and-child-processes"},
 
 	// The words of Redisson's users.
-	{"tryLock", "migrating/#from-redisson"},
-	{"leaseTime", "migrating/#from-redisson"},
-	{"watchdog", "migrating/#from-redisson"},
-	{"multilock", "migrating/#from-redisson"},
+	{"tryLock", "migrating/#from-filelock-or-redisson"},
+	{"leaseTime", "migrating/#from-filelock-or-redisson"},
+	{"multilock", "migrating/#from-filelock-or-redisson"},
 	{"fair lock", "concepts/#fair-locks"},
 	{"read write lock", "python/features/#read-write-lock"},
 }

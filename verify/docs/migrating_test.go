@@ -2,6 +2,7 @@ package docs
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"math"
 	"path/filepath"
@@ -9,6 +10,8 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -115,8 +118,8 @@ func redisClient(t *testing.T, addr string) *redis.Client {
 func (m *migration) newLocker() *redlatch.Locker {
 	client := m.client
 	store, err := redisstore.New(client, redisstore.Options{
-		KeyTemplate: "{name}", // keep the existing keys
-		Foreign:     true,     // leave gaps for clients that poll; remove it after the migration
+		NoPrefix: true, // keep the existing keys
+		Foreign:  true, // leave gaps for clients that poll; remove it after the migration
 	})
 	return m.lockerOn(store, err)
 }
@@ -451,6 +454,62 @@ func rowLoss(m *migration) {
 	held := m.lock(redlatch.Options{TTL: longLease})
 	m.deleteKey()
 	m.fails(held.Unlock(), redlatch.ErrLost)
+}
+
+// Each worker continues until all have had their turns, so no group is served only because the
+// other has finished.
+func TestMigrationOfAHandwrittenLock(t *testing.T) {
+	t.Parallel()
+	const (
+		workersPerGroup = 2
+		turns           = 3
+		release         = `if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end return 0`
+	)
+	m := newMigration(t, redisClient(t, servertest.Redis(t, servertest.RedisConfig{}).Addr()))
+	var holders, unserved atomic.Int32
+	unserved.Store(2 * workersPerGroup)
+	work := func(context.Context, *redlatch.Held) error {
+		if holders.Add(1) > 1 {
+			t.Error("the lock has a second holder")
+		}
+		time.Sleep(pollDelay)
+		holders.Add(-1)
+		return nil
+	}
+	handwritten := func() error {
+		token := rand.Text()
+		for {
+			acquired, err := m.client.SetNX(m.ctx, m.key, token, longLease).Result()
+			if err != nil {
+				return err
+			}
+			if acquired {
+				return errors.Join(work(m.ctx, nil), m.client.Eval(m.ctx, release, []string{m.key}, token).Err())
+			}
+			time.Sleep(pollDelay)
+		}
+	}
+	repeat := func(takeTurn func() error) {
+		for turn := 1; unserved.Load() > 0; turn++ {
+			if err := takeTurn(); err != nil {
+				t.Error(err)
+				return
+			}
+			if turn == turns {
+				unserved.Add(-1)
+			}
+			time.Sleep(pollDelay)
+		}
+	}
+
+	var workers sync.WaitGroup
+	for range workersPerGroup {
+		locks := m.newLocker()
+		converted := func() error { return locks.Do(m.ctx, m.key, redlatch.Options{TTL: longLease}, work) }
+		workers.Go(func() { repeat(handwritten) })
+		workers.Go(func() { repeat(converted) })
+	}
+	workers.Wait()
 }
 
 func TestMigrationOfRejectedNames(t *testing.T) {
