@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 )
 
@@ -35,19 +34,6 @@ var buildCommand = sync.OnceValues(func() (_ command, err error) {
 })
 
 func removeCommand() { os.RemoveAll(commandDir) }
-
-// run runs the command on a store and returns its standard output.
-func (c command) run(url string, args ...string) (string, error) {
-	cmd := exec.Command(string(c), args...)
-	cmd.Env = c.environment(url)
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		err = fmt.Errorf("redlatch %s: %w: %s", args[0], err, stderr.String())
-	}
-	return string(out), err
-}
 
 // environment selects a store and hides the user's configuration.
 func (c command) environment(url string) []string {

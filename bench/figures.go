@@ -13,7 +13,6 @@ type metric string
 
 const (
 	rate     metric = "locks/s"
-	perTurn  metric = "time per lock"
 	waitP50  metric = "wait p50"
 	waitP99  metric = "p99"
 	waitMax  metric = "max"
@@ -32,36 +31,11 @@ const (
 	roundTrips metric = "round trips" // per lock and release
 	queryRate  metric = "queries/s"
 
-	rateKept    metric = "last ÷ second minute"
-	tableGrowth metric = "table growth" // the most rows in the second half of a run, relative to the first
+	duration metric = "time"
 
-	bytes    metric = "bytes per lock" // client memory
-	busiest  metric = "busiest"        // peak renewal rate of 20 intervals, relative to the mean
-	renewals metric = "renewals/s"
-
-	duration       metric = "time"
-	stored         metric = "records stored"
-	recordsLeft    metric = "records left"
-	goroutinesLeft metric = "goroutines left"
-	watchesLeft    metric = "watches left"
-	cleanup        metric = "cleanup time"
-	memoryLeft     metric = "server memory left"
-
-	pageP99       metric = "page p99"
-	scrapeP99     metric = "scrape p99"
-	peakRSS       metric = "peak RSS"
-	storeCommands metric = "store commands" // in the whole round
-
-	storeCalls   metric = "store calls"
-	historyRatio metric = "with history" // relative to the time without
-
-	plainRead  metric = "plain read" // of the records that a listing shows
-	plainRatio metric = "÷ plain read"
-
-	lastCaller  metric = "last caller"  // from the first request until the last response
-	loads       metric = "loads"        // of one cache entry
-	othersP99   metric = "others' p99"  // of the callers that did not load
-	longestCall metric = "longest call" // including the caller's own load
+	lastCaller metric = "last caller" // from the first request until the last response
+	loads      metric = "loads"       // of one cache entry
+	othersP99  metric = "others' p99" // of the callers that did not load
 
 	// The rates of a crowd of processes, in locks per second.
 	fewPatient  metric = "8 patient"
@@ -73,7 +47,6 @@ const (
 	shortWaitRatio metric = "short waits ÷ patient" // of the slower of the two short waits
 	errorShare     metric = "errors"                // the share of calls, in the worst phase
 
-	clientCPU metric = "CPU"        // of the command and its children
 	firstLock metric = "first lock" // of a process, including the start of its agent
 
 	agentRSS     metric = "agent RSS"     // includes all shared pages
@@ -89,10 +62,19 @@ func withCost(about ...metric) []metric {
 // figures are the results of one round of one client. Times are in nanoseconds.
 type figures map[metric]float64
 
+// withFailure counts err in a round's figures.
+func withFailure(f figures, err error) (figures, error) {
+	f[failed] = 0
+	if err != nil {
+		f[failed] = 1
+	}
+	return f, err
+}
+
 // text formats a value for a table.
 func (m metric) text(v float64) string {
 	switch m {
-	case perTurn, waitP50, waitP99, waitMax, manyLongest, othersP99, idleP50, idleP99, cpu, clientCPU, cpuPerSecond, duration, firstLock, plainRead, pageP99, scrapeP99, cleanup:
+	case waitP50, waitP99, waitMax, manyLongest, othersP99, idleP50, idleP99, cpu, cpuPerSecond, duration, firstLock:
 		d := time.Duration(v)
 		switch {
 		case d < 10*time.Microsecond:
@@ -105,21 +87,19 @@ func (m metric) text(v float64) string {
 			return fmt.Sprintf("%.0f ms", v/1e6)
 		}
 		return fmt.Sprintf("%.1f s", v/1e9)
-	case lastCaller, longestCall:
+	case lastCaller:
 		return fmt.Sprintf("%.2f s", v/1e9)
-	case historyRatio, plainRatio, rateKept, tableGrowth, shortWaitRatio:
+	case shortWaitRatio:
 		return fmt.Sprintf("%.2f ×", v)
 	case errorShare:
 		return fmt.Sprintf("%.1f%%", 100*v)
-	case memoryLeft:
-		return fmt.Sprintf("%.2f MB", v/1e6)
-	case peakRSS, agentRSS, agentPSS, agentPrivate:
+	case agentRSS, agentPSS, agentPrivate:
 		return fmt.Sprintf("%.1f MiB", v/(1<<20))
-	case commands, busiest, roundTrips, queryRate:
+	case commands, roundTrips, queryRate:
 		return fmt.Sprintf("%.1f", v)
 	case fairness, fairProcesses:
 		return fmt.Sprintf("%.3f", v)
-	case rate, perSecond, renewals:
+	case rate, perSecond:
 		if v >= 1000 {
 			return fmt.Sprintf("%.1f k", v/1000)
 		}
@@ -132,7 +112,7 @@ func (m metric) over(rounds []float64) float64 {
 	if len(rounds) == 0 {
 		return 0
 	}
-	if m == failed || m == loads || m == waitMax || m == manyLongest || m == longestCall {
+	if m == failed || m == loads || m == waitMax || m == manyLongest {
 		return slices.Max(rounds)
 	}
 	return median(rounds)

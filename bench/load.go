@@ -203,7 +203,7 @@ func (s sample) figures() figures {
 	}
 	f := figures{fairness: jain(turns), failed: float64(missed)}
 	if n := float64(s.all()); n > 0 {
-		f[rate], f[perTurn] = n/took.Seconds(), float64(took)/n
+		f[rate] = n / took.Seconds()
 		f[waitP50], f[waitP99], f[waitMax] = percentile(waits, 0.5), percentile(waits, 0.99), percentile(waits, 1)
 	}
 	if len(idle) > 0 {

@@ -72,9 +72,8 @@ func (p plan) run() error {
 	defer removeCommand()
 	r := report{Machine: machine(redis), Run: fmt.Sprintf("%d rounds of %v", p.rounds, p.each)}
 	for _, s := range catalog() {
-		unrequested := s.onRequest && p.only == ""
 		unpublished := p.write && !isPublished(s.name)
-		if unrequested || unpublished || !chosen.MatchString(s.name) {
+		if unpublished || !chosen.MatchString(s.name) {
 			continue
 		}
 		fmt.Fprintln(os.Stderr, time.Now().Format(time.TimeOnly), s.name)

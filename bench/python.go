@@ -34,7 +34,6 @@ type pythonLoad struct {
 	Hold    time.Duration
 	Jitter  time.Duration // the maximum random addition to Hold
 	Pause   time.Duration // between a release and the same worker's next request
-	Tasks   int           // if not 0, this many asyncio tasks acquire the lock once each
 }
 
 // pythonHandoff makes two processes alternate. The pause outlasts redis-py's 100 ms polling

@@ -51,7 +51,7 @@ var crowdStores = []crowdStore{
 	{name: "zookeeper", title: "ZooKeeper", start: func(t testing.TB) string {
 		return "zk://" + delayed(t, servertest.ZooKeeper(t, servertest.ZooKeeperConfig{}).Addr(0))
 	}},
-	{name: "files", title: "files", start: func(t testing.TB) string { return deployFiles(t).url }},
+	{name: "files", title: "files", start: func(t testing.TB) string { return "file:" + t.TempDir() }},
 }
 
 // delayed returns the address of a proxy that adds crowdRoundTrip to the path to addr.

@@ -35,9 +35,7 @@ type fillLoad struct {
 	Library string
 	Poll    time.Duration // dogpile.cache's lock_sleep
 
-	Stale  bool          // all rounds use one entry, which is served after its lifetime
-	Period time.Duration // how long each thread repeats its request; 0 is one request
-	Forget time.Duration // if not 0, the threads invalidate the entry at this interval instead
+	Stale bool // all rounds use one entry, which is served after its lifetime
 }
 
 // A fillCall has the times of one request, on a clock that all workers share.
@@ -95,29 +93,6 @@ func pythonStale(n int, l fillLoad) scenario {
 	}}
 }
 
-// pythonForget requests an entry repeatedly, while another process invalidates it at each interval.
-func pythonForget(n int, l fillLoad, interval time.Duration) scenario {
-	l.Library = ours
-	columns := []metric{longestCall, waitP50, loads, commands, failed}
-	return scenario{columns: columns, base: ours, open: func(s server) ([]contender, error) {
-		p, err := currentPython()
-		if err != nil {
-			return nil, err
-		}
-		callers, err := p.start(s, n, fillWorker, l)
-		if err != nil {
-			return nil, err
-		}
-		l.Threads, l.Forget = 1, interval
-		editor, err := p.start(s, 1, fillWorker, l)
-		if err != nil {
-			return nil, err
-		}
-		children := slices.Concat(callers, editor)
-		return []contender{{ours, func(time.Duration) (figures, error) { return stampede(s, children) }}}, nil
-	}}
-}
-
 // stampede runs one round of the workers.
 func stampede(s server, children []*child) (figures, error) {
 	var calls []fillCall
@@ -143,6 +118,6 @@ func stampede(s server, children []*child) (figures, error) {
 			others = append(others, c.Returned-c.Requested)
 		}
 	}
-	f[lastCaller], f[othersP99], f[longestCall] = float64(last-first), percentile(others, 0.99), f[waitMax]
+	f[lastCaller], f[othersP99] = float64(last-first), percentile(others, 0.99)
 	return f, err
 }

@@ -16,8 +16,7 @@ type scenario struct {
 	columns   []metric // the bars show the first column
 	base      string   // the client whose ratio is 1
 	goals     []goal
-	maxRounds int  // maximum number of rounds; 0 means no limit
-	onRequest bool // too slow to run without -only
+	maxRounds int // maximum number of rounds; 0 means no limit
 	open      opener
 }
 

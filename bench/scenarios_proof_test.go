@@ -10,10 +10,7 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
-var small = scale{
-	processes: 2, clients: 2, goroutines: 20, locks: 20,
-	stores: storeKinds[:1], waiters: []int{20}, listed: []int{20}, marks: []int{20},
-}
+var small = scale{processes: 2, clients: 2}
 
 // Every scenario must produce figures for every client. Their values are not checked.
 func TestEveryScenarioProducesFigures(t *testing.T) {

@@ -95,22 +95,18 @@ type sqlLoad struct {
 	Names            int  // if not 0, each lock has one of this many names
 	Reuse            bool // each goroutine keeps its name
 	Hold             time.Duration
-
-	Idle    int // locks that each client holds during all rounds
-	IdleTTL time.Duration
 }
 
 // A sqlRound is the result of one round of a sqlLoad.
 type sqlRound struct {
 	Locks, Requests int
 	Failed          int // goroutines
-	Lost            int // idle locks, in all rounds so far
 	Took            time.Duration
 	Waits           []time.Duration
 }
 
 func (r sqlRound) figures() figures {
-	f := figures{queryRate: float64(r.Requests) / r.Took.Seconds(), failed: float64(r.Failed + r.Lost)}
+	f := figures{failed: float64(r.Failed)}
 	if n := float64(r.Locks); n > 0 {
 		f[rate], f[roundTrips] = n/r.Took.Seconds(), float64(r.Requests)/n
 		f[waitP50], f[waitP99] = percentile(r.Waits, 0.5), percentile(r.Waits, 0.99)
@@ -169,14 +165,6 @@ func inSQL(start sqlStarter, roundTrip time.Duration, l sqlLoad) scenario {
 			all = append(all, contender{client, round})
 		}
 		return all, nil
-	}}
-}
-
-// idleInSQL holds the load's idle locks for a time, and counts the statements that renew them.
-func idleInSQL(start sqlStarter, roundTrip time.Duration, l sqlLoad, d time.Duration) scenario {
-	return scenario{columns: []metric{queryRate, failed}, base: ours, maxRounds: 1, open: func(s server) ([]contender, error) {
-		round, err := l.start(s, ours, s.startSQL(start, roundTrip).newSchema("client"))
-		return []contender{{ours, func(time.Duration) (figures, error) { return round(d) }}}, err
 	}}
 }
 

@@ -25,11 +25,10 @@ var sqlTargets = map[string]float64{
 	"sql-mysql-new-1": 0.6, "sql-mysql-new-32": 0.8, "sql-mysql-new-256": 1.8,
 }
 
-// sqlScenarios lists the scenarios of a busy service on a SQL store. A test can shorten the minute.
-func sqlScenarios(minute time.Duration) (all []scenario) {
-	noFailure := goal{metric: failed}
+// sqlScenarios lists the scenarios of a busy service on a SQL store.
+func sqlScenarios() (all []scenario) {
 	add := func(name, title string, s scenario) {
-		goals := []goal{noFailure, {metric: rate, than: []string{uncombinedRelease}, atLeast: 0.95}}
+		goals := []goal{{metric: failed}, {metric: rate, than: []string{uncombinedRelease}, atLeast: 0.95}}
 		if target, ok := sqlTargets[name]; ok {
 			goals = append(goals, goal{metric: rate, than: []string{bareSQL}, atLeast: target})
 		}
@@ -49,14 +48,6 @@ func sqlScenarios(minute time.Duration) (all []scenario) {
 			}
 			add(prefix+"python"+network.name, db.title+"Python, 256 tasks"+network.title, pythonInSQL(db.start, network.roundTrip, 256))
 		}
-		all = append(all, named("sustained-"+db.name, db.title+"ten minutes of new names, 256 goroutines", sustainedInSQL(db.start, minute),
-			noFailure, goal{metric: rateKept, atLeast: 0.8}, goal{metric: tableGrowth, atMost: 1.2}))
 	}
-	many := sqlLoad{Clients: 1, Pool: sqlPool, Idle: 10_000, IdleTTL: ttl}
-	limit := sqlLoad{Clients: 1, Pool: 4, Idle: 1250, IdleTTL: 5 * time.Second} // the manual's limit
-	return append(all,
-		named("sql-mysql-renewals", "MySQL: 10,000 held locks", idleInSQL(startMySQL, 0, many, minute/3),
-			noFailure, goal{metric: queryRate, atMost: 150}),
-		named("sql-mysql-limit", "MySQL: 1,250 held locks, TTL 5 s, 20 ms round trip", idleInSQL(startMySQL, 20*time.Millisecond, limit, minute/6),
-			noFailure))
+	return all
 }

@@ -5,13 +5,12 @@ package main
 import (
 	"slices"
 	"testing"
-	"time"
 )
 
 // The other scenarios differ from these only in their parameters.
 func TestSQLScenariosProduceFigures(t *testing.T) {
-	chosen := []string{"sql-postgres-collide-32", "sql-mysql-new-32-far", "sql-postgres-python", "sql-mysql-limit", "sustained-postgres"}
-	list := slices.DeleteFunc(sqlScenarios(60*time.Millisecond), func(s scenario) bool { return !slices.Contains(chosen, s.name) })
+	chosen := []string{"sql-postgres-collide-32", "sql-mysql-new-32-far", "sql-postgres-python"}
+	list := slices.DeleteFunc(sqlScenarios(), func(s scenario) bool { return !slices.Contains(chosen, s.name) })
 	if len(list) != len(chosen) {
 		t.Fatalf("found %d of the scenarios %q", len(list), chosen)
 	}

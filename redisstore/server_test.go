@@ -106,7 +106,7 @@ func TestACallToAStoppedServerEndsWithItsContext(t *testing.T) {
 			defer cancel()
 			began := time.Now()
 			err := f(ctx)
-			if took := time.Since(began); took >= servertest.Patience || err == nil { // go-redis alone would wait that long; verify/cmd/bounds measures the delay
+			if took := time.Since(began); took >= servertest.Patience || err == nil { // go-redis alone would wait that long
 				t.Errorf("%s: %v after %v", what, err, took)
 			}
 		}

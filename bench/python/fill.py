@@ -6,7 +6,6 @@ the calls.
 
 import json
 import os
-import random
 import sys
 import time
 from collections.abc import Callable
@@ -25,16 +24,13 @@ Fill = Callable[[str, Callable[[], bytes]], bytes]
 Call = dict[str, Any]
 
 
-def connect(config: dict[str, Any]) -> tuple[Fill, Callable[[str], object]]:
-    """Return the library's functions that fill and forget an entry."""
+def connect(config: dict[str, Any]) -> Fill:
+    """Return the library's function that fills an entry."""
     url, keep = os.environ["REDLATCH_URL"], config["Keep"] // 10**9
     if config["Library"] == "redlatch":
         locks, cache = redlatch.Client(url), redis.Redis.from_url(url)
         stale = STALE if config["Stale"] else None
-        return (
-            lambda key, load: locks.fill(key, load, keep=keep, stale=stale, ttl=TTL, cache=cache),
-            lambda key: locks.forget(key, cache=cache),
-        )
+        return lambda key, load: locks.fill(key, load, keep=keep, stale=stale, ttl=TTL, cache=cache)
     arguments = {
         "url": url,
         "distributed_lock": True,
@@ -44,15 +40,14 @@ def connect(config: dict[str, Any]) -> tuple[Fill, Callable[[str], object]]:
         "redis_expiration_time": keep + STALE,
     }
     region = make_region().configure("dogpile.cache.redis", keep, arguments)
-    return region.get_or_create, region.delete
+    return region.get_or_create
 
 
 def main() -> None:
     config = json.loads(sys.argv[1])
-    fill, forget = connect(config)
+    fill = connect(config)
     value, count = b"x" * config["Bytes"], config["Threads"]
-    prefix = "fill/{Library}/{Poll}/{Stale}/{Period}".format(**config)
-    period, interval = config["Period"] / 1e9, config["Forget"] / 1e9
+    prefix = "fill/{Library}/{Poll}/{Stale}".format(**config)
 
     def request(key: str) -> Call:
         call: Call = {"Requested": time.monotonic_ns()}
@@ -70,19 +65,6 @@ def main() -> None:
         call["Returned"] = time.monotonic_ns()
         return call
 
-    def run_thread(key: str) -> list[Call]:
-        end, calls = time.monotonic() + period, []
-        if interval:
-            while time.monotonic() < end + 2 * config["Load"] / 1e9:  # outlasts the last calls
-                time.sleep(interval - time.monotonic() % interval)
-                forget(key)
-            return []
-        while not calls or time.monotonic() < end:
-            calls.append(request(key))
-            if period:
-                time.sleep(random.random())  # so that calls arrive in every phase of a load
-        return calls
-
     with ThreadPoolExecutor(count) as threads:
         keys = [f"{prefix}/warm-up/{os.getpid()}/{i}" for i in range(count)]
         list(threads.map(fill, keys, [bytes] * count))
@@ -91,8 +73,7 @@ def main() -> None:
         print("{}", flush=True)
         for entry, _ in enumerate(sys.stdin):
             key = prefix if config["Stale"] else f"{prefix}/{entry}"
-            by_thread = threads.map(run_thread, [key] * count)
-            print(json.dumps([call for calls in by_thread for call in calls]), flush=True)
+            print(json.dumps(list(threads.map(request, [key] * count))), flush=True)
 
 
 if __name__ == "__main__":

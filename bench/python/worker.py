@@ -4,11 +4,9 @@ Its argument is a pythonLoad in JSON. For each duration in nanoseconds on standa
 one round and prints the holds.
 """
 
-import asyncio
 import json
 import os
 import random
-import resource
 import sys
 import time
 from collections.abc import Callable
@@ -54,27 +52,14 @@ def run_loop(new_lock: NewLock, load: dict[str, Any], duration: int) -> list[Hol
     return holds
 
 
-async def run_tasks(new_lock: Callable[[], Any], count: int) -> list[Hold]:
-    async def hold() -> Hold:
-        requested = time.monotonic_ns()
-        async with new_lock():
-            return requested, time.monotonic_ns(), time.monotonic_ns()
-
-    return await asyncio.gather(*(hold() for _ in range(count)))
-
-
 def main() -> None:
-    resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))
     load = json.loads(sys.argv[1])
     new_lock = connect(load["Library"], os.environ["REDLATCH_URL"])
     with new_lock():  # connects and loads the scripts
         pass
     print("{}", flush=True)
     for line in sys.stdin:
-        if load["Tasks"]:
-            holds = asyncio.run(run_tasks(new_lock, load["Tasks"]))
-        else:
-            holds = run_loop(new_lock, load, int(line))
+        holds = run_loop(new_lock, load, int(line))
         keys = ("Requested", "Acquired", "Released")
         print(json.dumps([dict(zip(keys, hold, strict=True)) for hold in holds]), flush=True)
 

@@ -52,15 +52,6 @@ var workloads = map[Workload]struct {
 	Breaking: {"an operator breaks a lock and sometimes seals the name", (*worker).breakLock, driver.Features{Seal: true}},
 }
 
-// Workloads returns the description of each workload.
-func Workloads() map[Workload]string {
-	about := make(map[Workload]string)
-	for name, w := range workloads {
-		about[name] = w.about
-	}
-	return about
-}
-
 func allWorkloads() []Workload { return slices.Sorted(maps.Keys(workloads)) }
 
 // supportedWorkloads returns the workloads that a store with features f can run.

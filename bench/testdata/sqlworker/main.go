@@ -24,13 +24,12 @@ type (
 		HandWritten                      bool
 		Clients, Goroutines, Pool, Names int
 		Reuse                            bool
-		Idle                             int
-		Hold, IdleTTL                    time.Duration
+		Hold                             time.Duration
 	}
 	sqlRound struct {
-		Locks, Requests, Failed, Lost int
-		Took                          time.Duration
-		Waits                         []time.Duration
+		Locks, Requests, Failed int
+		Took                    time.Duration
+		Waits                   []time.Duration
 	}
 )
 
@@ -43,7 +42,6 @@ func main() {
 	var l sqlLoad
 	check(json.Unmarshal([]byte(os.Args[1]), &l))
 	var clients []lockFunc
-	var idle []*redlatch.Held
 	for range l.Clients {
 		db := connect(l.Address, l.Pool)
 		if l.HandWritten {
@@ -51,7 +49,6 @@ func main() {
 			continue
 		}
 		locks := must(redlatch.New(db.store(), redlatch.Config{}))
-		idle = append(idle, l.acquireIdle(locks)...)
 		clients = append(clients, func(ctx context.Context, name string) (func() error, error) {
 			held, err := locks.Lock(ctx, name, redlatch.Options{})
 			return func() error { return held.Unlock() }, err
@@ -64,30 +61,8 @@ func main() {
 		if _, err := fmt.Scan(&d); err != nil {
 			return
 		}
-		r := l.run(clients, d)
-		for _, held := range idle {
-			if held == nil || held.Context().Err() != nil {
-				r.Lost++
-			}
-		}
-		check(json.NewEncoder(os.Stdout).Encode(r))
+		check(json.NewEncoder(os.Stdout).Encode(l.run(clients, d)))
 	}
-}
-
-// acquireIdle acquires the locks that are held during all rounds. One that fails is nil.
-func (l sqlLoad) acquireIdle(locks *redlatch.Locker) []*redlatch.Held {
-	const goroutines = 64
-	idle := make([]*redlatch.Held, l.Idle)
-	var work sync.WaitGroup
-	for first := range goroutines {
-		work.Go(func() {
-			for i := first; i < len(idle); i += goroutines {
-				idle[i], _ = locks.TryLock(context.Background(), newName(), redlatch.Options{TTL: l.IdleTTL})
-			}
-		})
-	}
-	work.Wait()
-	return idle
 }
 
 var names atomic.Int64
@@ -120,7 +95,6 @@ func (l sqlLoad) run(clients []lockFunc, d time.Duration) (r sqlRound) {
 			}
 		})
 	}
-	time.Sleep(d) // the load may have only idle locks
 	work.Wait()
 	r.Locks, r.Took, r.Requests = len(r.Waits), time.Since(start), int(requests.Load()-before)
 	return r

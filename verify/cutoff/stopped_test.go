@@ -1,11 +1,10 @@
 //go:build unix
 
-package deadline
+package cutoff
 
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -13,19 +12,6 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/verify/client"
 )
-
-// No lease expires during the test, so claims disappear only if they are withdrawn.
-func TestCallsToAStoppedServerReturnAndLeaveNothing(t *testing.T) {
-	cfg := Config{Calls: 1, Seed: rand.Uint64(), Within: servertest.Patience}
-	r, err := Run(t.Context(), cfg)
-	if err != nil {
-		t.Fatalf("seed %d: %v", cfg.Seed, err)
-	}
-	t.Logf("seed %d: %v", cfg.Seed, r)
-	for _, f := range r.Faults {
-		t.Errorf("seed %d: %s", cfg.Seed, f)
-	}
-}
 
 // Unlock and Close return an error while the server is unresponsive, and the locks are released
 // once it resumes.
@@ -53,10 +39,11 @@ func TestUnlockAndCloseOnAStoppedServer(t *testing.T) {
 	unlocked, replayed, closed := take(a, "unlocked"), take(a, "replayed"), take(b, "closed")
 	server.Stop()
 
-	ctx, cancel := context.WithTimeout(t.Context(), Deadline)
+	const timeout = 100 * time.Millisecond
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	if err := b.Locks.Close(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Close with %v: %v", Deadline, err)
+		t.Errorf("Close with %v: %v", timeout, err)
 	}
 	servertest.Eventually(t, servertest.Patience, "Close to end the hold", func() bool { return !closed.Valid() })
 

@@ -1,9 +1,0 @@
-//go:build unix && proof
-
-package main
-
-import "testing"
-
-func TestReleaseComparisonsProduceFigures(t *testing.T) {
-	testScenarios(t, []scenario{startupScenario()})
-}
