@@ -52,6 +52,7 @@ var pageTables = []pageTable{
 		{"RSS", "python-memory", agentRSS},
 	}},
 	{manualFile, "python-overload", overloadColumns()},
+	{manualFile, "python-distance", distanceColumns()},
 	{detailsFile, "python-crowd", crowdColumns()},
 	{detailsFile, "redis", []column{
 		{"1 goroutine, delayed: locks/s", "own-1-far", rate},

@@ -11,4 +11,5 @@ func TestPythonScenariosProduceFigures(t *testing.T) {
 func TestCrowdScenariosProduceFigures(t *testing.T) {
 	testScenarios(t, crowdScenarios(2, 3))
 	testScenarios(t, overloadScenarios(2))
+	testScenarios(t, distanceScenarios(2))
 }
