@@ -76,3 +76,59 @@ func TestTryingTheNightlyRecipeLeavesNoAlert(t *testing.T) {
 		t.Errorf("the trial is monitored: %+v", jobs)
 	}
 }
+
+// backupHost returns a function that runs a command line, as each host's cron would, in a directory
+// that the hosts share. pg_dump prints a row, or fails if the file "failing" exists.
+func backupHost(t *testing.T) func(line string) *proc {
+	dir, store := t.TempDir(), "file:"+t.TempDir()
+	dump := "[ ! -e failing ] && echo row\n"
+	if err := os.WriteFile(filepath.Join(dir, "dump"), []byte(dump), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	programs := strings.NewReplacer("redlatch", binary, "pg_dump", "sh dump")
+	return func(line string) *proc {
+		p := &proc{t: t, cmd: exec.Command("sh", "-c", programs.Replace(line)), ended: make(chan struct{})}
+		p.cmd.Dir, p.cmd.Env = dir, environ(urlVariable+"="+store, clockVariable+"=2025-06-01T02:00:00Z")
+		p.run()
+		return p
+	}
+}
+
+var backupExample = regexp.MustCompile(`redlatch once .*pg_dump.*`)
+
+func TestHostThatSkipsThePipelineKeepsItsOutput(t *testing.T) {
+	t.Parallel()
+	for where, text := range map[string]string{
+		"docs/command/cron.md": contentsOf(t, "../../../docs/command/cron.md"),
+		"the help for once":    start(t, "", "once", "--help").want(0).out.String(),
+	} {
+		line := backupExample.FindString(text)
+		if line == "" {
+			t.Fatalf("%s lacks the pipeline", where)
+		}
+		run := backupHost(t)
+		for range 3 {
+			run(line).want(0)
+		}
+		if backup := run("gzip -d < shop.gz").want(0).out.String(); backup != "row\n" {
+			t.Errorf("%s: the backup has %q, want one row", where, backup)
+		}
+	}
+}
+
+func TestNextHostRepeatsAFailedPipeline(t *testing.T) {
+	t.Parallel()
+	page := contentsOf(t, "../../../docs/command/cron.md")
+	pipeline := regexp.MustCompile(`(redlatch once .*) -c ('pg_dump.*')`).FindStringSubmatch(page)
+	advice := regexp.MustCompile("`(nightly/backup -- .*) '…'`").FindStringSubmatch(page)
+	if pipeline == nil || advice == nil {
+		t.Fatal("docs/command/cron.md lacks the pipeline or the advice on its failure")
+	}
+	line := pipeline[1] + " " + advice[1] + " " + pipeline[2]
+	run := backupHost(t)
+	run("touch failing").want(0)
+	run(line).want(1)
+	run("rm failing").want(0)
+	run(line).want(0)
+	wantContains(t, run("gzip -d < shop.gz").want(0).out.String(), "row")
+}
