@@ -1,6 +1,7 @@
 """Follows the manual's procedures that change a running system, while a fleet is working."""
 
 import dataclasses
+import json
 import os
 import re
 import select
@@ -21,7 +22,7 @@ import recipes
 import redlatch
 from fleet import HOSTS, ORDER, PLAIN, Fleet, Programs, events
 from restartable import HOST, RestartableRedis
-from support import command, until
+from support import LONG, command, until
 
 pytestmark = pytest.mark.proof
 
@@ -59,13 +60,21 @@ def private_postgres_url():
 
 
 @pytest.fixture
-def two_redis_servers(tmp_path):
+def start_redis(tmp_path):
+    """A function that starts a server, which is stopped when the test ends."""
     with ExitStack() as stack:
-        servers = []
-        for _ in range(2):
-            servers.append(RestartableRedis(tmp_path, "repl-diskless-sync-delay 0"))
-            stack.callback(servers[-1].stop)
-        yield servers
+
+        def start_server(*configuration, sentinel=False):
+            server = RestartableRedis(tmp_path, *configuration, sentinel=sentinel)
+            stack.callback(server.stop)
+            return server
+
+        yield start_server
+
+
+@pytest.fixture
+def two_redis_servers(start_redis):
+    return [start_redis("repl-diskless-sync-delay 0") for _ in range(2)]
 
 
 def shell(script, **variables):
@@ -76,6 +85,13 @@ def shell(script, **variables):
 def for_each_tenant(recipe):
     """Replace a recipe's job with those of the fleet."""
     return re.sub(r" report\b", " reports/$TENANT", recipe)
+
+
+def inline_command(start):
+    """Return the only command in the prose of the page on moving that has the given start."""
+    page = (golang.REPOSITORY / MOVING).read_text(encoding="utf-8")
+    [printed] = re.findall(rf"`({start}[^`]*)`", page)
+    return printed
 
 
 def has_succeeded(url, job):
@@ -190,6 +206,119 @@ def test_stopping_and_switching(two_stores, fleet):
     assert_paused(new, "backup")
 
 
+@pytest.mark.parametrize("caller", ["python", "command"])
+@pytest.mark.parametrize(
+    ("parameters", "namespace"), [("", None), ("", "shop"), ("?key_template={name}", None)]
+)
+def test_switching_keeps_the_end_of_an_interval(
+    binary, monkeypatch, two_redis_servers, caller, parameters, namespace
+):
+    old, new = (server.url + parameters for server in two_redis_servers)
+    monkeypatch.setenv("PATH", os.path.dirname(binary), prepend=os.pathsep)
+    monkeypatch.setenv("OLD_URL", old)
+    monkeypatch.setenv("NEW_URL", new)
+    if namespace:
+        monkeypatch.setenv("REDLATCH_NAMESPACE", namespace)
+
+    def try_job(url, hours):
+        """Start the job, and report whether it ran."""
+        if caller == "command":
+            job = "once", "--store", url, "--every", f"{hours}h", "report"
+            return command(*job, "--", "echo", "ran") == "ran\n"
+        with (
+            redlatch.Client(url) as client,
+            suppress(redlatch.AlreadyDone),
+            client.once("report", every=hours * 3600),
+        ):
+            return True
+        return False
+
+    assert try_job(old, hours=11)  # the record of a job with every=23h that ran 12 hours ago
+    shell(pages.example(MOVING, "redlatch wait", "sh"))
+    status, _ = pages.example(MOVING, "--require-success", "sh").split("&&")
+    printed = shell(status.replace(" ".join(DAILY), "--every 23h"))
+    [left] = re.findall(r"expires in (\S+)", printed)
+    shell(pages.example(MOVING, "--every", "sh").replace("LEFT", left))
+
+    assert not try_job(new, hours=23)
+    record = json.loads(
+        command("once", "--store", new, "--every", "23h", "--status", "--json", "report")
+    )
+    assert 10 < record["done"]["left_ms"] / 3_600_000 <= 11
+
+
+DJANGO_HOST = """
+import redis
+from django.conf import settings
+from redlatch.redis_py import adopt
+
+os.environ["OLD_CACHE_URL"] = {old_url!r}
+backend = "django_redis.cache.RedisCache"
+CACHES = {{"default": {{"BACKEND": backend, "LOCATION": {cache_url!r}, "KEY_PREFIX": "shop"}}}}
+{first_step}
+settings.configure(CACHES=CACHES)
+from django.core.cache import cache, caches
+
+def send_report():
+    cache.set("page", "text", timeout=1)
+    say("entered")
+    input()
+
+try:
+    exec({program!r})
+except (redis.exceptions.LockError, redlatch.LockHeld):
+    say("held")
+"""
+
+
+def program_on_the_cache(setup):
+    """Return a program that sends the report under a lock that uses Django's default cache."""
+    if setup == "kept key":
+        printed = pages.example("docs/migrating.md", "make_key")
+        return printed.replace("wait=30", "wait=0")
+    if setup == "converted cache.lock":
+        prepare = pages.example("docs/python/redis-py.md", "adopt(redis.Redis")
+        lock = f'cache.lock("report", timeout={LONG}, blocking_timeout=0)'
+    elif setup == "adopted client":
+        prepare = 'r = cache.client.get_client(); adopt(r, renew="with", ttl=30)'
+        lock = f'r.lock("report", timeout={LONG}, blocking_timeout=0)'
+    else:
+        prepare = "redlatch.configure(cache.client.get_client())"
+        lock = 'redlatch.lock("report", wait=0)'
+    return f"{prepare}\nwith {lock}: send_report()"
+
+
+@pytest.mark.parametrize(
+    "setup", ["converted cache.lock", "kept key", "adopted client", "configured client"]
+)
+def test_moving_the_cache_leaves_the_locks(start, two_redis_servers, setup):
+    old, new = two_redis_servers
+
+    def start_host(cache_server, *, after_first_step):
+        program, first_step = program_on_the_cache(setup), ""
+        if after_first_step:
+            first_step = pages.example(MOVING, 'CACHES["locks"] =')
+            program = program.replace('CACHES["default"]', 'CACHES["locks"]')
+            program = re.sub(r"\bcache\.(?=\w)", 'caches["locks"].', program)
+        urls = {"old_url": old.url, "cache_url": cache_server.url}
+        return start(DJANGO_HOST.format(first_step=first_step, program=program, **urls))
+
+    holder = start_host(old, after_first_step=False)
+    assert holder.read() == "entered"
+    assert start_host(old, after_first_step=True).read() == "held"
+    assert start_host(new, after_first_step=True).read() == "held"
+
+    until(lambda: not old.call("EXISTS", "shop:1:page"))
+    old.call("CONFIG", "SET", "maxmemory-policy", "noeviction")
+    assert start_host(new, after_first_step=True).read() == "held"
+    holder.proceed()
+    assert holder.finish() == []
+    assert start_host(new, after_first_step=True).read() == "entered"
+
+    # Without the first step, a host with the new cache becomes a second holder.
+    assert start_host(new, after_first_step=False).read() == "entered"
+
+
 def test_changing_the_namespace(monkeypatch, private_redis_url, fleet):
     for variable in "REDLATCH_URL", "OLD_URL", "NEW_URL":
         monkeypatch.setenv(variable, private_redis_url)
@@ -244,9 +373,14 @@ def run_redis_step(marker, awaited, old, new):
     script = pages.example(MOVING, marker, "sh")
     script = script.replace("-h redis-1", f"-h {HOST} -p {old.port}")
     script = script.replace("-h redis-2", f"-h {HOST} -p {new.port}")
+    script = script.replace("IP 6379", f"{HOST} {new.port}")
     action, query = script.replace("redis-1 6379", f"{HOST} {old.port}").splitlines()
     assert shell(action) == "OK\n"
     until(lambda: awaited in shell(query))
+
+
+def replicate(old, new):
+    run_redis_step("REPLICAOF", f"ip={HOST},port={new.port},state=online", old, new)
 
 
 def test_replicating_redis_and_moving_its_host_name(monkeypatch, two_redis_servers, fleet):
@@ -256,7 +390,7 @@ def test_replicating_redis_and_moving_its_host_name(monkeypatch, two_redis_serve
         fleet.start()
         command("pause", "backup", "--for", "1h")
         with redlatch.lock("long-work") as held:
-            run_redis_step("REPLICAOF", "master_link_status:up", old, new)
+            replicate(old, new)
             fleet.expects_errors = True
             run_redis_step("FAILOVER", "role:master", old, new)
             name.port = new.port
@@ -274,7 +408,7 @@ def test_replicating_redis_and_changing_the_url(monkeypatch, two_redis_servers, 
     old, new = two_redis_servers
     monkeypatch.setenv("REDLATCH_URL", old.url)
     fleet.start()
-    run_redis_step("REPLICAOF", "master_link_status:up", old, new)
+    replicate(old, new)
     fleet.await_work()
     fleet.stop()
     run_redis_step("FAILOVER", "role:master", old, new)
@@ -286,6 +420,83 @@ def test_replicating_redis_and_changing_the_url(monkeypatch, two_redis_servers, 
     old.restart()
     with redlatch.Client(old.url) as forgotten_host, pytest.raises(redlatch.Unavailable):
         forgotten_host.acquire(ORDER, wait=0)
+
+
+def await_replicas(master, count):
+    """Wait until that many replicas have acknowledged every write so far."""
+    offset = master.call("INFO", "replication")["master_repl_offset"]
+
+    def have_caught_up():
+        info = master.call("INFO", "replication")
+        replicas = [info.get(f"slave{number}", {}) for number in range(count)]
+        return all(each.get("state") == "online" and each["offset"] >= offset for each in replicas)
+
+    until(have_caught_up)
+
+
+@pytest.mark.parametrize("parameters", ["", "?replicas=1&ttl=60s"])
+def test_replicating_redis_that_has_a_replica(
+    monkeypatch, start_redis, two_redis_servers, fleet, parameters
+):
+    old, new = two_redis_servers
+    replica = start_redis(f"replicaof {HOST} {old.port}")
+    await_replicas(old, 1)
+    monkeypatch.setenv("REDLATCH_URL", old.url + parameters)
+    fleet.start()
+    replicate(old, new)
+    fleet.stop()
+    await_replicas(old, 2)  # either replica could now be promoted
+    run_redis_step("FAILOVER", "role:master", old, new)
+    follow = inline_command("REPLICAOF").replace("redis-2 6379", f"{HOST} {new.port}")
+    replica.call(*follow.split())
+    await_replicas(new, 2)
+    fleet.start(REDLATCH_URL=new.url + parameters)
+
+    for server in old, new, replica:
+        server.call(*inline_command("CONFIG REWRITE").split())
+    fleet.expects_errors = True
+    old.stop()
+    replica.restart()
+    await_replicas(new, 1)
+    fleet.await_work()
+
+
+@pytest.mark.parametrize("parameters", ["", "?replicas=all&ttl=60s"])
+def test_replacing_the_master_of_sentinel(
+    monkeypatch, start_redis, two_redis_servers, fleet, parameters
+):
+    old, new = two_redis_servers
+    replica = start_redis("repl-diskless-sync-delay 0", f"replicaof {HOST} {old.port}")
+    await_replicas(old, 1)
+    sentinel = start_redis(
+        f"sentinel monitor locks {HOST} {old.port} 1",
+        "sentinel down-after-milliseconds locks 5000",
+        sentinel=True,
+    )
+
+    def master_port():
+        return sentinel.call("SENTINEL MASTER", "locks")["port"]
+
+    def linked_replicas():
+        replicas = sentinel.call("SENTINEL SLAVES", "locks")
+        return [each for each in replicas if each["master-link-status"] == "ok"]
+
+    until(linked_replicas)
+    monkeypatch.setenv("REDLATCH_URL", f"redis+sentinel://{HOST}:{sentinel.port}/locks{parameters}")
+    fleet.start()
+    command("pause", "backup", "--for", "1h")
+    replicate(old, new)
+    until(lambda: str(new.port) in str(sentinel.call(*inline_command("SENTINEL REPLICAS").split())))
+    fleet.stop()
+    sentinel.call(*inline_command("SENTINEL FAILOVER").split())
+    until(lambda: master_port() != old.port)
+    old.stop()
+    sentinel.call(*inline_command("SENTINEL RESET").split())
+    [master] = [server for server in (new, replica) if server.port == master_port()]
+    await_replicas(master, 1)
+    until(linked_replicas)
+    fleet.start()
+    assert_paused(os.environ["REDLATCH_URL"], "backup")
 
 
 def test_rotating_a_redis_password(monkeypatch, restartable_redis, fleet):
