@@ -6,6 +6,7 @@ the holders.
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -22,6 +23,7 @@ from support import command, until
 pytestmark = pytest.mark.proof
 
 STORES = "files", "redis", "sentinel", "cluster", "postgres", "mysql", "etcd", "zookeeper"
+PLAIN_SLOTS = 3  # in the first example of the command's page
 TURNS = 12  # the jobs that finish in each stage of a deployment
 
 JOB = """#!/bin/sh
@@ -48,6 +50,18 @@ asyncio.run(main())
 """
 
 
+def printed_command(weighted: bool, plain: bool) -> str:
+    """Return the command in the manual that takes exactly the given semaphores."""
+    page = (golang.REPOSITORY / "docs/command/README.md").read_text(encoding="utf-8")
+    commands = re.findall(r"^redlatch run .* \./encode\.sh", page.replace("\\\n", ""), re.MULTILINE)
+    [printed] = [
+        each
+        for each in commands
+        if ("--weight" in each) == weighted and (f"--slots {PLAIN_SLOTS} " in each) == plain
+    ]
+    return printed
+
+
 class Fleet:
     """Runs releases of an application. Each has Python tasks and commands, more than its limit."""
 
@@ -55,16 +69,16 @@ class Fleet:
         self._cleanup = cleanup
         self._processes: dict[str, list[subprocess.Popen[bytes]]] = {}
 
-    def start(self, release: str, limit: int, *, weighted: bool = True, plain: int = 0) -> None:
-        """Start a release that takes a plain semaphore of that size, the recipe's, or both."""
-        locks, job = [], "./encode.sh"
+    def start(
+        self, release: str, limit: int, *, weighted: bool = True, plain: bool = False
+    ) -> None:
+        """Start a release that takes the plain semaphore, the recipe's, or both."""
+        locks = []
+        if plain:
+            locks.append(f'redlatch.lock("encode", slots={PLAIN_SLOTS})')
         if weighted:
             locks.append(f'tenant_slot("acme", {limit})')
-            printed = pages.example("docs/command/README.md", "--weight", "sh").strip()
-            job = printed.replace(" encode ", " tenants/acme ")
-        if plain:
-            locks.insert(0, f'redlatch.lock("plain", slots={plain})')
-            job = f"redlatch run --slots {plain} -w 1h plain -- {job}"
+        job = printed_command(weighted, plain).replace(" encoders ", " tenants/acme ")
         callers = limit // 2 + 1
         worker = pages.example("docs/python/features.md", "tenant_slot")
         worker += WORKER.format(locks=", ".join(locks), callers=callers)
@@ -153,13 +167,14 @@ def test_rolling_change_never_exceeds_the_higher_limit(fleet: Fleet) -> None:
 
 @pytest.mark.parametrize("kind", ["redis", "postgres"])
 def test_converting_a_semaphore_never_exceeds_its_limit(fleet: Fleet) -> None:
-    fleet.start("plain", 4, weighted=False, plain=4)
-    fleet.work_at_limit(4)
+    limit = PLAIN_SLOTS
+    fleet.start("plain", limit, weighted=False, plain=True)
+    fleet.work_at_limit(limit)
 
-    fleet.start("both", 4, plain=4)
-    fleet.replace("plain", "both", limits=(4, 4))
-    fleet.work_at_limit(4)
+    fleet.start("both", limit, plain=True)
+    fleet.replace("plain", "both", limits=(limit, limit))
+    fleet.work_at_limit(limit)
 
-    fleet.start("weighted", 4)
-    fleet.replace("both", "weighted", limits=(4, 4))
-    fleet.work_at_limit(4)
+    fleet.start("weighted", limit)
+    fleet.replace("both", "weighted", limits=(limit, limit))
+    fleet.work_at_limit(limit)
