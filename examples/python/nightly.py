@@ -16,8 +16,6 @@ def nightly() -> str:
     try:
         return write_report()
     except redlatch.AlreadyDone as done:
-        if done.name != "examples/report":
-            raise  # it comes from a job that write_report calls
         return done.result
     except (redlatch.LockHeld, redlatch.Paused) as reason:
         return f"skipped: {reason}"
