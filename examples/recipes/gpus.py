@@ -3,9 +3,12 @@
 Write `with free_gpu() as gpu:` around the job. The GPU is free again when the block ends, also
 after an exception or a crash. A killed container keeps its GPU for up to 30 s.
 
+If a long outage of the store ends the lock, another job can get the same GPU, so the process is
+killed. Run it under a supervisor that restarts it.
+
 A semaphore makes jobs wait in order until a GPU is free, but does not say which GPU. Each GPU
 therefore has its own lock too. Before you add a GPU, read "A limit that changes" in
-docs/python/features.md.
+docs/python/features.md. Rename only the semaphore, not the locks of the GPUs.
 
 Give every container on a machine the same MACHINE_NAME, such as the name of its Kubernetes node. Do
 not use the host name: it differs in each container, so two jobs would get the same GPU.
@@ -28,7 +31,7 @@ def free_gpu() -> Iterator[str]:
         while True:
             for gpu in GPUS:
                 try:
-                    locks.enter_context(redlatch.lock(f"{POOL}/{gpu}", wait=0))
+                    locks.enter_context(redlatch.lock(f"{POOL}/{gpu}", wait=0, on_lost="kill"))
                 except redlatch.LockHeld:
                     continue
                 yield gpu

@@ -18,7 +18,7 @@ import recipes
 import redlatch
 import shop
 from golang import REPOSITORY
-from recipes import running, serving
+from recipes import request, running, serving
 from support import command, until
 
 pytestmark = pytest.mark.usefixtures("project")
@@ -136,3 +136,84 @@ def test_one_celery_beat_sends_tasks_at_a_time(monkeypatch, name, redis_url):
             standby.terminate()
             standby.wait()
         assert len(senders()) == 2
+
+
+REMIND = """
+import redlatch
+
+def remind(user_id):
+    with redlatch.lock(f"users/{user_id}"):
+        record(f"reminder-{user_id}")
+"""
+
+
+@pytest.mark.proof
+def test_only_the_leader_runs_the_jobs_that_users_add(monkeypatch):
+    def leader():
+        holders = redlatch.who("reminders/scheduler").holders
+        return holders[0].pid if holders else None
+
+    def add(port, user):
+        assert request(port, "PUT", f"/reminders/{user}?seconds=0.2")[0] == 200
+
+    def await_reminders(user):
+        """Wait for five more reminders, and return the processes that sent them."""
+        earlier = len(shop.recorded(f"reminder-{user}"))
+        until(lambda: len(shop.recorded(f"reminder-{user}")) >= earlier + 5)
+        return set(shop.recorded(f"reminder-{user}")[earlier:])
+
+    monkeypatch.setenv("DATABASE_URL", "sqlite:///jobs.db")
+    recipes.write("reminders.py", pages.recipe("reminders.py"))
+    recipes.append("shop.py", REMIND)
+    server = "uvicorn --fd {fd} reminders:app"
+    with serving(server) as first_port:
+        until(leader)
+        first = leader()
+        with serving(server) as second_port:
+            add(second_port, user=1)
+            assert await_reminders(user=1) == {first}
+
+            add(first_port, user=2)
+            assert request(second_port, "DELETE", "/reminders/1")[0] == 200
+            await_reminders(user=2)  # a reminder that had already started is now sent
+            sent = shop.recorded("reminder-1")
+            assert await_reminders(user=2) == {first}
+            assert shop.recorded("reminder-1") == sent
+
+            until(lambda: redlatch.who("reminders/scheduler").waiters)
+            command("resign", "reminders/scheduler")
+            until(lambda: leader() not in (first, None))
+            second = leader()
+            await_reminders(user=2)
+            assert await_reminders(user=2) == {second}
+
+            os.kill(second, signal.SIGKILL)
+            until(lambda: leader() == first)
+            assert await_reminders(user=2) == {first}
+
+
+LIFESPAN = """
+import contextlib
+
+import redlatch
+from fastapi import FastAPI
+
+@contextlib.asynccontextmanager
+async def lifespan(app):
+    async with redlatch.lock("nodes/1", {option}):
+        yield
+
+app = FastAPI(lifespan=lifespan)
+"""
+
+
+@pytest.mark.proof
+def test_worker_stops_serving_when_its_lifespan_loses_a_lock():
+    page = (REPOSITORY / "docs/python/recipes.md").read_text(encoding="utf-8")
+    [option] = re.findall(r"across the lifespan's `yield`, pass `(.*?)`", page)
+    recipes.write("node.py", LIFESPAN.format(option=option))
+    with serving("uvicorn --fd {fd} node:app") as port:
+        assert request(port, "GET", "/docs")[0] == 200
+        command("break", "nodes/1", "--now", "--yes", "--reason", "test")
+        with pytest.raises(ConnectionError):
+            until(lambda: request(port, "GET", "/docs")[0] != 200)
