@@ -5,6 +5,7 @@ import logging
 import os
 import subprocess
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
@@ -131,6 +132,43 @@ def broken_handler(monkeypatch):
 
 def test_broken_handler_does_not_fail_the_lock(broken_handler):
     enter(redlatch.lock("x", ttl=MILLISECONDS))
+    assert len(broken_handler) == 1
+
+
+@pytest.fixture(params=["variable", "file"])
+def set_default_ttl(monkeypatch, request):
+    """A function that gives the default client a TTL for all of its locks."""
+
+    def set_ttl(ttl):
+        if request.param == "variable":
+            monkeypatch.setenv("REDLATCH_TTL", ttl)
+        else:
+            Path(os.environ["REDLATCH_CONFIG"]).write_text(f'[defaults]\nttl = "{ttl}"\n')
+
+    return set_ttl
+
+
+@pytest.mark.parametrize(
+    ("ttl", "options", "warnings"),
+    [
+        ("30000", {}, 1),
+        ("30000s", {}, 0),
+        ("30000", {"ttl": 30}, 0),
+        ("30000", {"auto_renew": False}, 0),
+    ],
+)
+def test_default_is_logged_if_a_renewed_lock_uses_it(
+    caplog, options, set_default_ttl, ttl, warnings
+):
+    set_default_ttl(ttl)
+    for name in "x", "y":
+        enter(redlatch.lock(name, **options))
+    assert len(warned(caplog)) == warnings
+
+
+def test_broken_handler_does_not_fail_a_lock_with_a_default(broken_handler, monkeypatch):
+    monkeypatch.setenv("REDLATCH_TTL", str(MILLISECONDS))
+    enter(redlatch.lock("x"))
     assert len(broken_handler) == 1
 
 
