@@ -27,19 +27,25 @@ func (a *attempt) scheduleTimeout(ctx context.Context, st lease.Standing) {
 	roundTrip := elapsed.Now().Sub(st.Asked)
 	a.hasFinalCall = a.l.features.FinalJoin && roundTrip < finalCallTimeout
 
-	left, isLimited := timeLeft(ctx)
 	if limit := a.o.attemptsTime(); limit > 0 {
 		a.timers = append(a.timers, time.AfterFunc(limit, func() { a.endWait(errMaxWait) }))
-		left = min(left, limit)
-		isLimited = true
 	}
-	if a.hasFinalCall { // it replaces the recheck, but cannot follow the caller's own deadline
-		left, isLimited = timeLeft(a.caller)
-	}
-	if isLimited && left >= minRecheckedWait {
+	if left, isLimited := a.timeUntilUncheckedEnd(ctx); isLimited && left >= minRecheckedWait {
 		a.waitContext(ctx) // requestRecheck may run before the first Wait
 		a.timers = append(a.timers, time.AfterFunc(recheckDelay(left), a.requestRecheck))
 	}
+}
+
+// timeUntilUncheckedEnd returns the time until the wait ends without a final call.
+func (a *attempt) timeUntilUncheckedEnd(ctx context.Context) (left time.Duration, isLimited bool) {
+	if a.hasFinalCall {
+		return timeLeft(a.caller) // a final call cannot follow the caller's own deadline
+	}
+	untilDeadline, hasDeadline := timeLeft(ctx)
+	if limit := a.o.attemptsTime(); limit > 0 {
+		return min(untilDeadline, limit), true
+	}
+	return untilDeadline, hasDeadline
 }
 
 func (s *timeoutState) stopTimers() {
