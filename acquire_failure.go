@@ -3,11 +3,13 @@ package redlatch
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"math"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/cancellation"
+	"github.com/redlatch/redlatch/internal/candidacy"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/renewal"
 	"github.com/redlatch/redlatch/lease"
@@ -90,7 +92,7 @@ func (a *attempt) recordCrowded(ctx context.Context, err error) {
 
 // backOff sleeps after a failed call. It returns an error if the call must not be retried.
 func (a *attempt) backOff(ctx context.Context, err error) error {
-	a.recordCampaign(ctx, err)
+	a.trackCampaign(ctx, err)
 	a.ask.Failed()
 	if a.consecutive == 0 {
 		a.assumeHeld()
@@ -128,4 +130,18 @@ func (a *attempt) retryTime() time.Duration {
 		return held
 	}
 	return math.MaxInt64
+}
+
+// trackCampaign logs the first of a candidate's consecutive failed calls, because it would otherwise
+// look like a standby. A series can span several requests.
+func (r *request) trackCampaign(ctx context.Context, err error) {
+	if !candidacy.IsMarked(r.o.Labels) || driver.Closed(err) {
+		return
+	}
+	storeResponded := err == nil || !errors.Is(storeError(ctx, err), ErrUnavailable)
+	if storeResponded {
+		r.l.failingCampaigns.Delete(r.name)
+	} else if _, warned := r.l.failingCampaigns.LoadOrStore(r.name, true); !warned {
+		slog.WarnContext(ctx, "redlatch: cannot campaign; retrying", "election", r.l.callerName(r.name), "error", err)
+	}
 }
