@@ -48,7 +48,7 @@ func parseEach(all []string) (URL, error) {
 		if one.keyspace() != first.keyspace() || one.TTL != first.TTL {
 			return URL{}, fmt.Errorf("URLs 1 and %d differ in prefix, key_template, plain or ttl, which must be the same on all servers", i+1)
 		}
-		u.password.argv = u.password.argv || one.Inline()
+		u.password.isInline = u.password.isInline || one.Inline()
 		if err := errors.Join(mergeSetting("longest_ttl", &u.LongestTTL, one.LongestTTL), mergeSetting("node_timeout", &u.NodeTimeout, one.NodeTimeout)); err != nil {
 			return URL{}, err
 		}

@@ -45,7 +45,7 @@ func (q *mysqlQuery) add(name, value string) error {
 	case "user":
 		return setOnce(&q.url.User, value)
 	case "password", "passwd":
-		return q.url.setPassword(inline(value))
+		return q.url.setPassword(inlineSecret(value))
 	case "database", "db", "dbname":
 		return setOnce(&q.url.Database, value)
 	case "socket", "unixsocket", "socketpath", "localsocket":

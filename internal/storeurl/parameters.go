@@ -148,7 +148,7 @@ func (u *URL) sentinelOnly(apply func() error) error {
 
 func (u *URL) setSentinelPassword(s secret) error {
 	return u.sentinelOnly(func() error {
-		if u.sentinelPassword.set() {
+		if u.sentinelPassword.isSet() {
 			return errors.New("the Sentinel password is specified twice")
 		}
 		u.sentinelPassword = s
@@ -192,7 +192,7 @@ func looksLikeAName(text string) bool {
 }
 
 func (u *URL) setPassword(s secret) error {
-	if u.password.set() {
+	if u.password.isSet() {
 		return errors.New("the password is specified twice")
 	}
 	u.password = s

@@ -12,23 +12,23 @@ import (
 // secret is the source of a password. The text is held in a closure so that no formatting verb
 // can print it.
 type secret struct {
-	read func() (string, error)
-	env  string // the variable that contains it
-	file string // the file that contains it
-	argv bool   // the URL itself contains it
+	read     func() (string, error)
+	env      string // the variable that contains it
+	file     string // the file that contains it
+	isInline bool   // the URL itself contains it
 }
 
-func (s secret) set() bool { return s.read != nil }
+func (s secret) isSet() bool { return s.read != nil }
 
 func (s secret) value() (string, error) {
-	if !s.set() {
+	if !s.isSet() {
 		return "", nil
 	}
 	return s.read()
 }
 
-func inline(password string) secret {
-	return secret{read: func() (string, error) { return password, nil }, argv: true}
+func inlineSecret(password string) secret {
+	return secret{read: func() (string, error) { return password, nil }, isInline: true}
 }
 
 func fromEnv(parameter, name string) secret {
@@ -88,15 +88,15 @@ func (u URL) SentinelPassword() (string, error) { return u.sentinelPassword.valu
 
 // SetSentinelPassword sets the password for connections to sentinels, which a URL cannot contain.
 func (u *URL) SetSentinelPassword(password string) error {
-	return u.setSentinelPassword(inline(password))
+	return u.setSentinelPassword(inlineSecret(password))
 }
 
 // Inline reports whether the URL itself contains the password.
-func (u URL) Inline() bool { return u.password.argv }
+func (u URL) Inline() bool { return u.password.isInline }
 
 // LoneUser reports whether a Redis URL has a single word before the '@' and no password.
 // That word is a user name here, but redis-cli treats it as a password.
-func (u URL) LoneUser() bool { return u.loneUser && !u.password.set() }
+func (u URL) LoneUser() bool { return u.loneUser && !u.password.isSet() }
 
 // PasswordEnvs returns the names of the environment variables that contain passwords.
 func (u URL) PasswordEnvs() []string { return u.sources(func(s secret) string { return s.env }) }
