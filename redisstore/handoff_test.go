@@ -308,7 +308,7 @@ func TestUnwantedGrantReleasesOnlyItsTicket(t *testing.T) {
 	first := join(t, a, "n", c, lease.Held)
 	mustDo(t, server, "DEL", "lock:n")
 	join(t, b, "n", c, lease.Held)
-	if _, err := a.leave(t.Context(), "n", protocol.LeaveRequest{ID: c.ID, Only: fmt.Sprint(first.Ticket), Remember: "no"}); err != nil {
+	if _, err := a.leave(t.Context(), "n", protocol.LeaveRequest{ID: c.ID, OnlyTicket: fmt.Sprint(first.Ticket), Tombstone: protocol.Never}); err != nil {
 		t.Fatal(err)
 	}
 	if v := mustDo(t, server, "GET", "lock:n"); !strings.HasPrefix(fmt.Sprint(v), c.ID) {
@@ -325,7 +325,7 @@ func TestReturningExpiredGrantPromotesNextWaiter(t *testing.T) {
 	grant := join(t, a, "n", grantee, lease.Held)
 	join(t, b, "n", next, lease.Waiting)
 	mustDo(t, server, "DEL", "lock:n")
-	if _, err := a.leave(t.Context(), "n", protocol.LeaveRequest{ID: grantee.ID, Only: fmt.Sprint(grant.Ticket), Remember: "no"}); err != nil {
+	if _, err := a.leave(t.Context(), "n", protocol.LeaveRequest{ID: grantee.ID, OnlyTicket: fmt.Sprint(grant.Ticket), Tombstone: protocol.Never}); err != nil {
 		t.Fatal(err)
 	}
 	if v := mustDo(t, server, "GET", "lock:n"); !strings.HasPrefix(fmt.Sprint(v), next.ID) {

@@ -54,7 +54,7 @@ func (s *Store) markClosed(ctx context.Context, name string, err error) error {
 // leaveAs removes the claim. With a ticket it removes only that hold, because the claim may have
 // rejoined with another ticket.
 func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (st lease.Standing, waited bool, err error) {
-	l := protocol.LeaveRequest{ID: id, Remember: "no", Seal: seal}
+	l := protocol.LeaveRequest{ID: id, Tombstone: protocol.Never, Seal: seal}
 	if ticket == 0 {
 		k, waited := s.beginRelease(name, id)
 		defer func() { s.endRelease(heldClaim{name, id}, k, err) }()
@@ -70,7 +70,8 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 			}
 		}
 		// Withdrawing a claim that never held the lock need not wait for replicas.
-		l.Remember, l.Lasting = lines.Remember(k), k == nil || k.Held()
+		l.MayHold = k == nil || k.Held()
+		l.Tombstone = protocol.TombstoneRule(lines.Remember(k))
 		st, err = s.leave(ctx, name, l)
 		wasHeld := k != nil && k.Held()
 		if err == nil && wasHeld && vanished(st) {
@@ -78,7 +79,7 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 		}
 		return st, waited, err
 	}
-	l.Only = strconv.FormatUint(ticket, 10)
+	l.OnlyTicket = strconv.FormatUint(ticket, 10)
 	st, err = s.leave(ctx, name, l)
 	s.mu.Lock()
 	s.book.Forget(name, id, ticket, st.State == lease.Held)

@@ -303,7 +303,7 @@ func (d *comparison) join(c *modelClaim, j protocol.JoinRequest) {
 }
 
 func (d *comparison) leave(c *modelClaim) {
-	l := protocol.LeaveRequest{ID: c.claim.ID, Remember: d.one("no", "absent", "absent", "always"), Foreign: d.rand.IntN(3) == 0, News: "news"}
+	l := protocol.LeaveRequest{ID: c.claim.ID, Tombstone: protocol.TombstoneRule(d.one("no", "absent", "absent", "always")), Foreign: d.rand.IntN(3) == 0, News: "news"}
 	switch d.rand.IntN(8) {
 	case 0:
 		l.Seal = lease.Seal{For: d.pick(50, 5000, 30000), Value: "v", Victim: d.one("", "a-key-of-22-characters")}
@@ -312,11 +312,11 @@ func (d *comparison) leave(c *modelClaim) {
 	case 2:
 		l.Seal = lease.Seal{Victim: c.claim.ID, By: "ops"}
 	case 3:
-		l.Only, l.Remember = strconv.FormatUint(c.ticket+uint64(d.rand.IntN(2)), 10), "no"
+		l.OnlyTicket, l.Tombstone = strconv.FormatUint(c.ticket+uint64(d.rand.IntN(2)), 10), protocol.Never
 	}
 	d.note("leave %s of process %d: %+v", c.claim.ID, c.number, l)
 	want := d.model.Leave(d.keys.lock(d.name), redismodel.Leaving{
-		ID: l.ID, Only: l.Only, Remember: l.Remember, StoneMS: lease.Tombstone.Milliseconds(), SealMS: l.Seal.For.Milliseconds(),
+		ID: l.ID, Only: l.OnlyTicket, Remember: string(l.Tombstone), StoneMS: lease.Tombstone.Milliseconds(), SealMS: l.Seal.For.Milliseconds(),
 		SealText: l.SealText(), Victim: l.Seal.Victim, Foreign: l.Foreign, News: l.News, Broken: l.Broken(),
 	})
 	got, err := d.scripts.Leave(d.t.Context(), d.keys.keys(d.name, l.ID), l)

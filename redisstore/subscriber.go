@@ -353,7 +353,7 @@ func (s *Store) onGrant(name, id, ticket, leaseMillis string) {
 		s.spawnLocked(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), lines.Grant)
 			defer cancel()
-			_, _ = s.leave(ctx, name, protocol.LeaveRequest{ID: id, Only: ticket, Remember: "no"})
+			_, _ = s.leave(ctx, name, protocol.LeaveRequest{ID: id, OnlyTicket: ticket, Tombstone: protocol.Never})
 		})
 	}
 }

@@ -31,7 +31,7 @@ func (f formats) Join(ctx context.Context, keys []string, j JoinRequest) (Reply,
 
 func (f formats) Leave(ctx context.Context, keys []string, l LeaveRequest) (Reply, error) {
 	r, err := f.Operations.Leave(ctx, keys, l)
-	if l.own() {
+	if l.isByOwner() {
 		return f.lostIfOverwritten(ctx, keys, r, err)
 	}
 	return r, f.named(ctx, keys, err)

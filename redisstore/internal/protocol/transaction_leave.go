@@ -40,7 +40,7 @@ func (t transactions) leaveOnce(ctx context.Context, keys []string, l LeaveReque
 				return nil, errShares
 			}
 			plan = planLeave(s, l)
-			if !plan.affectsWaiters && l.Only != "" {
+			if !plan.affectsWaiters && l.OnlyTicket != "" {
 				return nil, nil
 			}
 			return func(pipe redis.Pipeliner) { plan.write(ctx, pipe, keys, l) }, nil
@@ -70,7 +70,7 @@ type leavePlan struct {
 
 func planLeave(s nameState, l LeaveRequest) leavePlan {
 	plan := leavePlan{reply: s.Reply}
-	ticketMatches := l.Only == "" || l.Only == strconv.FormatUint(s.ticket(), 10)
+	ticketMatches := l.OnlyTicket == "" || l.OnlyTicket == strconv.FormatUint(s.ticket(), 10)
 	if s.holds(l.ID) && ticketMatches {
 		plan.releases, plan.affectsWaiters, plan.sealFor = true, true, l.SealDuration(s.Left)
 		r := &plan.reply
@@ -80,8 +80,8 @@ func planLeave(s nameState, l LeaveRequest) leavePlan {
 		return plan
 	}
 	sealNamesClaim := strings.HasPrefix(s.SealText, l.ID)
-	plan.removesSeal = l.own() && s.SealText != "" && sealNamesClaim
-	replacesSeal := l.Only == "" && l.Seal.Follows(l.ID) && sealNamesClaim
+	plan.removesSeal = l.isByOwner() && s.SealText != "" && sealNamesClaim
+	replacesSeal := l.OnlyTicket == "" && l.Seal.Follows(l.ID) && sealNamesClaim
 	if replacesSeal {
 		plan.sealFor = min(l.Seal.For, s.SealLeft)
 	}
@@ -99,7 +99,7 @@ func (p leavePlan) write(ctx context.Context, pipe redis.Pipeliner, keys []strin
 	if p.sealFor > 0 {
 		pipe.Set(ctx, keys[SealedKey], l.SealText(), p.sealFor)
 	}
-	needsTombstone := l.Remember == "always" || (l.Remember == "absent" && !p.releases)
+	needsTombstone := l.Tombstone == Always || (l.Tombstone == IfAbsent && !p.releases)
 	if needsTombstone {
 		pipe.Set(ctx, keys[TombstoneKey], "1", lease.Tombstone)
 	}
