@@ -181,7 +181,7 @@ func (g *groups) swap(ctx context.Context, drafts []*draft) (written []*draft) {
 	old, next := make([]Record, len(drafts)), make([]Record, len(drafts))
 	for i, d := range drafts {
 		old[i], next[i] = d.old.Record, d.next
-		d.recordWrite(true)
+		d.markSent(groupWrite)
 	}
 	n, err := g.backend.SwapAll(ctx, old, next)
 	switch {

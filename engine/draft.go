@@ -2,6 +2,7 @@ package engine
 
 import (
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/record"
 	"github.com/redlatch/redlatch/internal/waitlist"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -24,17 +25,27 @@ type draft struct {
 	next      Record
 }
 
-// prepare runs the requests on old.
+// prepare returns the draft that results from old.
 func (u *update) prepare(old reading) (*draft, error) {
 	r, err := decode(u.name, old.Record)
 	if err != nil {
 		return nil, err
 	}
-	claimsBefore := len(r.Queue.Claims)
-	u.limits = u.limitsFor(&r.Queue)
-	lastTicket := r.Queue.Last
-	outs := make([][]driver.Outcome, len(u.reqs))
-	mustWrite := u.reservation != 0 && old.Version == u.reservation // others wait for this write
+	before := u.observeQueue(&r.Queue)
+	outs, needsWrite := u.runRequests(r, old.sentAt)
+	u.observeOutcomes(before, &r.Queue, outs)
+
+	othersAwaitWrite := u.reservation != 0 && old.Version == u.reservation
+	d := &draft{update: u, old: old, queue: &r.Queue, outs: outs, mustWrite: needsWrite || othersAwaitWrite}
+	if d.mustWrite {
+		d.next, err = encode(r)
+	}
+	return d, err
+}
+
+// runRequests applies the requests to r, whose read was sent at sentAt. It returns the outcomes of each.
+func (u *update) runRequests(r *record.Record, sentAt lease.Instant) (outs [][]driver.Outcome, needsWrite bool) {
+	outs = make([][]driver.Outcome, len(u.reqs))
 	for i, req := range u.reqs {
 		req.mayApply.Store(true) // before the check, so that a caller that gives up later sees it
 		if req.ctx.Err() != nil {
@@ -42,31 +53,59 @@ func (u *update) prepare(old reading) (*draft, error) {
 		}
 		for _, op := range req.ops {
 			out, write := op(r)
-			u.holds = u.holds || (out.State == lease.Held && out.Ticket <= lastTicket)
-			out.Standing = waitlist.Dated(out.Standing, old.sentAt)
-			out.Once, out.Repeated = out.Once && !u.repeated, u.repeated
+			out.Standing = waitlist.Dated(out.Standing, sentAt)
+			out.Once = out.Once && !u.repeated
+			out.Repeated = u.repeated
 			if u.repeated && req.leaves {
 				out.Holder = nil // it may be a regular successor, but a release would take it as proof of a loss
 			}
-			outs[i], mustWrite = append(outs[i], out), mustWrite || write
+			outs[i] = append(outs[i], out)
+			needsWrite = needsWrite || write
 		}
 	}
-	u.backoff.record(&r.Queue, outs, u.holds)
-	if u.groups != nil {
-		u.groups.contended.set(u.name, max(claimsBefore, len(r.Queue.Claims)) > 1)
-	}
-	d := &draft{update: u, old: old, queue: &r.Queue, outs: outs, mustWrite: mustWrite}
-	if mustWrite {
-		d.next, err = encode(r)
-	}
-	return d, err
+	return outs, needsWrite
 }
 
-// recordWrite records that the write is being sent, to explain a timeout.
-func (d *draft) recordWrite(shared bool) {
+// A queueSummary describes a queue before the requests have changed it.
+type queueSummary struct {
+	claims     int
+	lastTicket uint64
+}
+
+// observeQueue sets the update's limits for the queue that an attempt has read.
+func (u *update) observeQueue(q *lease.Queue) queueSummary {
+	u.limits = u.limitsFor(q)
+	return queueSummary{claims: len(q.Claims), lastTicket: q.Last}
+}
+
+// observeOutcomes adapts the update's next attempts, and the name's next updates, to the result of the
+// requests.
+func (u *update) observeOutcomes(before queueSummary, q *lease.Queue, outs [][]driver.Outcome) {
+	for _, request := range outs {
+		for _, out := range request {
+			wasHolder := out.State == lease.Held && out.Ticket <= before.lastTicket
+			u.holds = u.holds || wasHolder
+		}
+	}
+	u.backoff.record(q, outs, u.holds)
+	if u.groups != nil {
+		u.groups.contended.set(u.name, max(before.claims, len(q.Claims)) > 1)
+	}
+}
+
+// A writeKind says whether a write has the records of other names too.
+type writeKind int
+
+const (
+	ownWrite writeKind = iota
+	groupWrite
+)
+
+// markSent notes on each request that its write is being sent, to explain a timeout.
+func (d *draft) markSent(kind writeKind) {
 	for _, req := range d.reqs {
 		req.writeSent.Store(int64(driver.Now()))
-		req.writeShared.Store(shared)
+		req.writeShared.Store(kind == groupWrite)
 	}
 }
 
