@@ -61,14 +61,14 @@ func TestProgressIgnoresOwnClaim(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.waiter.begin()
-		r.waiter.progress()
+		r.waiter.report()
 		if stderr.Len() > 0 {
 			t.Errorf("printed %q for its own claim", &stderr)
 		}
 		if err := held.Unlock(); err != nil {
 			t.Fatal(err)
 		}
-		r.waiter.progress()
+		r.waiter.report()
 		if stderr.Len() > 0 {
 			t.Errorf("printed %q for a free lock", &stderr)
 		}
@@ -80,7 +80,7 @@ func TestProgressIgnoresOwnClaim(t *testing.T) {
 		if _, err := other.TryLock(t.Context(), "n", redlatch.Options{}); err != nil {
 			t.Fatal(err)
 		}
-		r.waiter.progress()
+		r.waiter.report()
 		if got, want := stderr.String(), "waiting for n - held by "; !strings.Contains(got, want) {
 			t.Errorf("stderr = %q, want it to contain %q", got, want)
 		}
@@ -91,7 +91,7 @@ func TestQuorumWarmupIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	var stderr strings.Builder
 	w := &waiter{
-		r:          &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{}, store: &app.Store{}},
+		job:        &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{}, store: &app.Store{}},
 		nextReport: time.NewTimer(time.Hour),
 		outage:     &quorum.WarmupError{Wait: time.Minute},
 	}
@@ -99,7 +99,7 @@ func TestQuorumWarmupIsReportedOnce(t *testing.T) {
 	if stderr.Len() > 0 {
 		t.Errorf("printed %q before the final error", stderr.String())
 	}
-	w.r.o.OnUnavailable = UnavailableWait
+	w.job.o.OnUnavailable = UnavailableWait
 	w.reportOutage()
 	if got, want := stderr.String(), "1m0s"; !strings.Contains(got, want) {
 		t.Errorf("stderr = %q, want it to contain %q", got, want)
@@ -112,7 +112,7 @@ func TestReportOfABusyStoreNamesNoRetryLimit(t *testing.T) {
 	var stderr strings.Builder
 	o := NewOptions()
 	w := &waiter{
-		r:          &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &o, store: &app.Store{}},
+		job:        &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &o, store: &app.Store{}},
 		nextReport: time.NewTimer(time.Hour),
 		outage:     &driver.Fault{Err: errors.New("no claim has a majority"), Crowded: true},
 	}
@@ -177,7 +177,7 @@ func TestCandidateWarnsOncePerOutage(t *testing.T) {
 		for _, err := range tt.results {
 			w.store.record(err)
 			w.onStoreChange()
-			w.progress()
+			w.report()
 		}
 		w.end()
 		if got := strings.Count(stderr.String(), "\n"); got != tt.want {
