@@ -69,75 +69,82 @@ func settled(t *testing.T, s *Store) {
 }
 
 func TestDirectoryWritableByOthersIsRejected(t *testing.T) {
+	type verdict int
+	const (
+		accepted          verdict = iota
+		rejectedByDefault         // OthersMayWrite accepts it
+		alwaysRejected
+	)
 	tests := []struct {
-		what  string
-		make  func(t *testing.T, base string) (dir string)
-		words []string // expected in the error; nil if the directory is accepted
+		what    string
+		make    func(t *testing.T, base string) (dir string)
+		verdict verdict
+		words   []string // expected in the error
 	}{
 		{"writable by all users", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o777))
 			return base + "/d"
-		}, []string{"/d", "writable by all users", "chmod go-w"}},
+		}, rejectedByDefault, []string{"/d", "writable by all users", "chmod go-w"}},
 		{"world-writable and sticky", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o777|os.ModeSticky))
 			return base + "/d"
-		}, []string{"/d", "writable by all users"}},
+		}, rejectedByDefault, []string{"/d", "writable by all users"}},
 		{"sticky parent", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/tmp", 0o700), os.Chmod(base+"/tmp", 0o777|os.ModeSticky))
 			return base + "/tmp/d"
-		}, nil},
+		}, accepted, nil},
 		{"world-writable ancestor", func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/up/on/d", 0o700), os.Chmod(base+"/up", 0o777))
 			return base + "/up/on/d"
-		}, []string{"/up/on/d", "/up in its path", "writable by all users"}},
+		}, rejectedByDefault, []string{"/up/on/d", "/up in its path", "writable by all users"}},
 		{"own link", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/real", 0o700), os.Symlink("./real/../real", base+"/link"))
 			return base + "/link/d"
-		}, nil},
+		}, accepted, nil},
 		{"link to a world-writable directory", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/open", 0o700), os.Chmod(base+"/open", 0o777), os.Symlink(base+"/open", base+"/link"))
 			return base + "/link/d"
-		}, []string{"/open in its path", "writable by all users"}},
+		}, rejectedByDefault, []string{"/open in its path", "writable by all users"}},
 		{"link cycle", func(t *testing.T, base string) string {
 			must(t, os.Symlink("b", base+"/a"), os.Symlink("a", base+"/b"))
 			return base + "/a/d"
-		}, []string{"/a/d"}},
+		}, alwaysRejected, []string{"/a/d"}},
 		{"world-readable", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o755))
 			return base + "/d"
-		}, nil},
+		}, accepted, nil},
 		{"world-writable subdirectory", func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/d/names", 0o700), os.Chmod(base+"/d/names", 0o777))
 			return base + "/d"
-		}, []string{"/d/names", "writable by all users"}},
+		}, rejectedByDefault, []string{"/d/names", "writable by all users"}},
 		{"subdirectory is a link", func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/d/else", 0o700), os.Symlink("else", base+"/d/names"))
 			return base + "/d"
-		}, []string{"/d/names", "link"}},
+		}, alwaysRejected, []string{"/d/names", "link"}},
 		{"owned by another user", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), chown(t, base+"/d", otherUID, 0))
 			return base + "/d"
-		}, []string{"/d", "user 54321", "user " + strconv.Itoa(os.Geteuid())}},
+		}, rejectedByDefault, []string{"/d", "user 54321", "user " + strconv.Itoa(os.Geteuid())}},
 		{"parent owned by another user", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/home", 0o755), chown(t, base+"/home", otherUID, 0))
 			return base + "/home/d"
-		}, []string{"/home in its path", "user 54321"}},
+		}, rejectedByDefault, []string{"/home in its path", "user 54321"}},
 		{"another group may write", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), chown(t, base+"/d", os.Geteuid(), otherUID), os.Chmod(base+"/d", 0o770))
 			return base + "/d"
-		}, []string{"/d", "writable by group 54321"}},
+		}, rejectedByDefault, []string{"/d", "writable by group 54321"}},
 		{"writable by the private group", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), chown(t, base+"/d", os.Geteuid(), os.Geteuid()), os.Chmod(base+"/d", 0o770))
 			return base + "/d"
-		}, nil},
+		}, accepted, nil},
 		{"another user's link", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/real", 0o700), os.Symlink("real", base+"/link"), chown(t, base+"/link", otherUID, 0))
 			return base + "/link"
-		}, []string{"/link", "user 54321"}},
+		}, rejectedByDefault, []string{"/link", "user 54321"}},
 		{"subdirectory owned by another user", func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/d/alive", 0o700), chown(t, base+"/d/alive", otherUID, 0))
 			return base + "/d"
-		}, []string{"/d/alive", "user 54321"}},
+		}, rejectedByDefault, []string{"/d/alive", "user 54321"}},
 	}
 	for _, test := range tests {
 		t.Run(test.what, func(t *testing.T) {
@@ -148,17 +155,21 @@ func TestDirectoryWritableByOthersIsRejected(t *testing.T) {
 			if err == nil {
 				s.Close()
 			}
-			if test.words == nil {
+			if test.verdict == accepted {
 				if err != nil {
 					t.Error(err)
 				}
 				return
 			}
 			denied(t, test.what, err, test.words...)
-			if strings.Contains(test.what, "link") {
+			s, err = New(dir, Options{OthersMayWrite: true})
+			if test.verdict == alwaysRejected {
+				if err == nil {
+					s.Close()
+					t.Error("OthersMayWrite accepted the directory")
+				}
 				return
 			}
-			s, err = New(dir, Options{OthersMayWrite: true})
 			if err != nil {
 				t.Fatalf("with OthersMayWrite: %v", err)
 			}
