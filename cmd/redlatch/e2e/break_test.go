@@ -36,10 +36,34 @@ func breakHeld(t *testing.T, store string, n int, flags ...string) {
 	start(t, store, append([]string{"break", "--yes", "--reason", "r", "x"}, flags...)...).want(0)
 }
 
-func TestBreakInAScript(t *testing.T) {
+// wantSafeOutput fails the test if text has a control character of the owner evil, or the lock's token.
+func wantSafeOutput(t *testing.T, text, token string) {
+	t.Helper()
+	if strings.ContainsAny(text, "\x1b\u202e") || strings.Contains(text, token[:22]) {
+		t.Errorf("output = %q", text)
+	}
+}
+
+// readAuditLog returns the records of a private audit log, and fails the test unless it has count.
+func readAuditLog(t *testing.T, log string, count int) []string {
+	t.Helper()
+	if info, err := os.Stat(log); err != nil || info.Mode().Perm() != 0o600 {
+		t.Fatalf("the audit log is %v, %v", info, err)
+	}
+	lines, err := os.ReadFile(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	records := strings.Split(strings.TrimSpace(string(lines)), "\n")
+	if len(records) != count {
+		t.Fatalf("the audit log has %q", lines)
+	}
+	return records
+}
+
+func TestRejectedBreakChangesNothing(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
-		log := filepath.Join(t.TempDir(), "audit")
 		wantContains(t, start(t, store, "break", "--yes", "--reason", "r", "x").want(0).err.String(), "x is already free")
 		token := acquired(t, store, "--ttl", "1h", "--owner", evil, "x")
 		for _, c := range []struct {
@@ -58,12 +82,21 @@ func TestBreakInAScript(t *testing.T) {
 		}
 		other := start(t, store, "break", "--fence", "1", "--reason", "r", "x").want(codeHeld)
 		wantContains(t, other.err.String(), "no holder of x has fence 1; now held by me", "nothing was changed")
+		wantSafeOutput(t, other.err.String(), token)
 		wantContains(t, start(t, store, "break", "--dry-run", "x").want(0).err.String(), "nothing was changed (--dry-run)")
 		start(t, store, "renew", "--ttl", "1h", "x", token).want(0)
+	})
+}
 
+func TestBreakBlocksTheLockUntilItsHolderAnswers(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		log := filepath.Join(t.TempDir(), "audit")
+		token := acquired(t, store, "--ttl", "1h", "--owner", evil, "x")
 		fence := fenceOf(t, store, "x")
 		p := start(t, store, "break", "--fence", fence, "--reason", "dead\x1b mount", "--owner", "ops", "--audit-log", log, "x").want(0)
 		wantContains(t, p.err.String(), "broken: x, fence "+fence+", audit ", "the holder has up to")
+		wantSafeOutput(t, p.err.String(), token)
 		wantContains(t, start(t, store, "who", "x").want(0).out.String(), "broken by ops (dead")
 		wantContains(t, start(t, store, "break", "--yes", "--reason", "r", "x").want(codeHeld).err.String(), "x is not held; it is blocked for", "nothing was changed")
 		wantContains(t, start(t, store, "renew", "x", token).want(codeLost).err.String(), "broken by ops", "dead")
@@ -71,6 +104,18 @@ func TestBreakInAScript(t *testing.T) {
 		start(t, store, "release", "x", token).want(0) // acknowledges the break
 		start(t, store, "run", "x", "--", "true").want(0)
 
+		first := document(t, readAuditLog(t, log, 1)[0])
+		old := first["old"].(map[string]any)
+		if first["reason"] != "dead\x1b mount" || first["mode"] != "answer" || old["owner"] != evil || first["by"].(map[string]any)["user"] != "ops" || first["via"] != "cli" || first["id"] == "" {
+			t.Errorf("record = %v", first)
+		}
+	})
+}
+
+func TestBreakNowFreesTheLockAndReportsTheOverlap(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		log := filepath.Join(t.TempDir(), "audit")
 		acquired(t, store, "--ttl", "1h", "x")
 		doc := document(t, start(t, store, "break", "--json", "--yes", "--now", "--reason", "r", "--audit-log", log, "x").want(0).out.String())
 		if doc["schema"] != "redlatch.audit/v1" || doc["outcome"] != "broken" || doc["mode"] != "now" || doc["may_work_ms"].(float64) < 3500_000 {
@@ -78,29 +123,8 @@ func TestBreakInAScript(t *testing.T) {
 		}
 		start(t, store, "run", "x", "--", "true").want(0)
 		acquired(t, store, "--ttl", "1h", "x")
-		wantContains(t, start(t, store, "break", "--yes", "--now", "--reason", "r", "x").want(0).err.String(), "possible overlap: the previous holder may keep running for")
-
-		lines, err := os.ReadFile(log)
-		if err != nil {
-			t.Fatal(err)
-		}
-		records := strings.Split(strings.TrimSpace(string(lines)), "\n")
-		if len(records) != 2 {
-			t.Fatalf("the audit log has %q", lines)
-		}
-		first := document(t, records[0])
-		old := first["old"].(map[string]any)
-		if first["reason"] != "dead\x1b mount" || first["mode"] != "answer" || old["owner"] != evil || first["by"].(map[string]any)["user"] != "ops" || first["via"] != "cli" || first["id"] == "" {
-			t.Errorf("record = %v", first)
-		}
-		if info, err := os.Stat(log); err != nil || info.Mode().Perm() != 0o600 {
-			t.Errorf("the audit log is %v, %v", info.Mode(), err)
-		}
-		for _, text := range []string{p.err.String(), other.err.String()} {
-			if strings.ContainsAny(text, "\x1b\u202e") || strings.Contains(text, token[:22]) {
-				t.Errorf("output = %q", text)
-			}
-		}
+		wantContains(t, start(t, store, "break", "--yes", "--now", "--reason", "r", "--audit-log", log, "x").want(0).err.String(), "possible overlap: the previous holder may keep running for")
+		readAuditLog(t, log, 2)
 	})
 }
 
