@@ -17,10 +17,10 @@ import (
 
 // failureState is the part of an attempt that decides whether to repeat a failed call.
 type failureState struct {
-	failure     error         // of the latest call, if it failed
-	failures    int           // in total
-	consecutive int           // failures since the latest response
-	outageStart lease.Instant // valid if there are such failures
+	failure             error // of the latest call, if it failed
+	totalFailures       int
+	consecutiveFailures int           // since the latest response
+	outageStart         lease.Instant // valid if there are such failures
 
 	holderLeft time.Duration // the latest known Left of a holder
 	heldUntil  lease.Instant // until then, failures do not end the wait; see assumeHeld
@@ -28,7 +28,7 @@ type failureState struct {
 
 // endOutage records that the store has responded.
 func (s *failureState) endOutage() {
-	s.consecutive = 0
+	s.consecutiveFailures = 0
 	s.failure = nil
 }
 
@@ -38,7 +38,7 @@ func (a *attempt) handleFailure(ctx context.Context, st lease.Standing, err erro
 	mayRepeat := a.o.MaxAttempts == 0 || a.waited() < lease.CallTimeout // a busy store can refuse a call early
 	crowded := driver.Crowded(err) && mayRepeat
 	if crowded {
-		a.recordCrowded(ctx, err)
+		a.handleCrowded(ctx, err)
 	}
 	elapsed.CatchUp(ctx)
 	switch {
@@ -77,9 +77,10 @@ func (a *attempt) hasSeenHolder() bool {
 	return last.State == lease.Waiting || last.State == lease.Busy
 }
 
-// recordCrowded records a call that failed because the store is busy, which ends any outage. If no
-// holder is known, err becomes the error of the wait. It also ends a TryLock that has lasted for lease.BusyTimeout.
-func (a *attempt) recordCrowded(ctx context.Context, err error) {
+// handleCrowded handles a call that failed because the store is busy, which ends any outage. If no
+// holder is known, err becomes the error of the wait. It also ends a TryLock that has lasted for
+// lease.BusyTimeout.
+func (a *attempt) handleCrowded(ctx context.Context, err error) {
 	a.endOutage()
 	if a.ask.Last.State == lease.Gone {
 		a.failure = storeError(ctx, err)
@@ -94,22 +95,22 @@ func (a *attempt) recordCrowded(ctx context.Context, err error) {
 func (a *attempt) backOff(ctx context.Context, err error) error {
 	a.trackCampaign(ctx, err)
 	a.ask.Failed()
-	if a.consecutive == 0 {
+	if a.consecutiveFailures == 0 {
 		a.assumeHeld()
 	}
 	left := a.retryTime()
 	a.failure = storeError(ctx, err)
-	a.failures++
-	a.consecutive++
+	a.totalFailures++
+	a.consecutiveFailures++
 	isPermanent := !errors.Is(a.failure, ErrUnavailable) || driver.Closed(err)
 	if isPermanent || left <= 0 {
 		return a.failure
 	}
-	if a.failures == a.o.MaxAttempts {
+	if a.totalFailures == a.o.MaxAttempts {
 		return a.waitError(a.progress(), errMaxWait)
 	}
 	a.queue.update(a)
-	slept := elapsed.Pause(ctx, min(renewal.Backoff(a.consecutive), left))
+	slept := elapsed.Pause(ctx, min(renewal.Backoff(a.consecutiveFailures), left))
 	if !slept {
 		return a.waitError(a.progress(), cancellation.Cause(ctx))
 	}

@@ -45,9 +45,9 @@ func (q *localQueue) pendingResponse() <-chan struct{} {
 	return q.updated
 }
 
-// recheck makes the shared claims query the store before w gives up, unless the result is already
-// known. If others have just given up and more follow, it rechecks only a queue that has stalled.
-func (w *waiter) recheck() {
+// requestRechecks makes the shared claims query the store before w gives up, unless the result is already
+// known. If others have just given up and more follow, only a queue that has stalled is rechecked.
+func (w *waiter) requestRechecks() {
 	q := w.queue
 	q.queues.mu.Lock()
 	defer q.queues.mu.Unlock()

@@ -23,8 +23,8 @@ func (q *localQueue) isHot(now lease.Instant) bool {
 	return q.contention != nil && q.shortHolds == hotHolds && now.Sub(q.lastRelease) < hotTimeout
 }
 
-// recordRelease updates the statistics for isHot.
-func (q *localQueue) recordRelease(h *hold, now lease.Instant) {
+// updateHotState counts the release of h for isHot.
+func (q *localQueue) updateHotState(h *hold, now lease.Instant) {
 	root := cmp.Or(q.parent, q)
 	root.markContended()
 	root.lastRelease = now
