@@ -33,16 +33,16 @@ func parseWakeup(payload string) (id string, ticket uint64) {
 	return id, ticket
 }
 
-// announcement records what the notifications have announced for a claim.
+// announcement is what the notifications have announced for a claim.
 type announcement struct {
 	mu        sync.Mutex
 	isDecided bool
 	ticket    uint64 // 0 if no grant can be trusted
 }
 
-// record records a notification. Only the first counts, because it has disclosed the claim's ID to every
+// receive handles a notification. Only the first counts, because it has disclosed the claim's ID to every
 // listener of the channel.
-func (a *announcement) record(ticket uint64) {
+func (a *announcement) receive(ticket uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.isDecided {

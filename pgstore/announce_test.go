@@ -300,7 +300,7 @@ func TestSharedWriteAnnouncesNothingWithASynchronousStandby(t *testing.T) {
 
 func (h *handoff) releaseWithSharedWrite() error {
 	s, ctx := h.holder, h.t.Context()
-	table, err := s.findTable(ctx, false)
+	table, err := s.findTable(ctx, lookUpOnly)
 	if err != nil {
 		return err
 	}

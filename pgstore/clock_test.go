@@ -97,7 +97,7 @@ func TestDelayedWriteFailsWhenTimeRecurs(t *testing.T) {
 
 	acquire(t, s, "n")
 	execute(t, address, fmt.Sprintf("UPDATE redlatch_locks SET at = %d", delayed.at))
-	if err := s.write(t.Context(), s.db, target{db: s.db, table: table, name: "n"}, delayed, false); !errors.Is(err, errConflict) {
+	if err := s.write(t.Context(), s.db, target{db: s.db, table: table, name: "n"}, delayed, writeAlone); !errors.Is(err, errConflict) {
 		t.Fatalf("write = %v, want %v", err, errConflict)
 	}
 }

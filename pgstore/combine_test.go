@@ -58,7 +58,7 @@ func countStatements(t *testing.T, s *Store) *statementCounts {
 func afterStatements(t *testing.T, s *Store, f func(shared bool) error) {
 	t.Helper()
 	s.sweeper.interval = never
-	table, err := s.findTable(t.Context(), true)
+	table, err := s.findTable(t.Context(), createIfMissing)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,7 +282,7 @@ func TestSharedAcquireSkipsARowThatIsCreatedMeanwhile(t *testing.T) {
 		CREATE TRIGGER stop BEFORE INSERT ON redlatch_locks FOR EACH ROW EXECUTE PROCEDURE stop()`)
 	pool := newPool(t, address)
 	s := storeOn(t, pool, Options{})
-	table, err := s.findTable(t.Context(), false)
+	table, err := s.findTable(t.Context(), lookUpOnly)
 	if err != nil {
 		t.Fatal(err)
 	}

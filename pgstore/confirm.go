@@ -7,7 +7,7 @@ import "context"
 func (t target) confirmingRead(id string) rowReader {
 	decode := func(scan scan) (row, error) {
 		var confirmed bool
-		r, err := scanRow(false)(func(dest ...any) error { return scan(append([]any{&confirmed}, dest...)...) })
+		r, err := scanRow(rejectReadOnly)(func(dest ...any) error { return scan(append([]any{&confirmed}, dest...)...) })
 		r.confirmed = confirmed
 		return r, err
 	}

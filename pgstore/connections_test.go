@@ -117,7 +117,7 @@ func TestRetriedReleaseIsNotALoss(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			address := newSchema(t)
 			s, other := newStore(t, address, connectionModes["single"]), newStore(t, address, Options{})
-			table, err := s.findTable(t.Context(), true)
+			table, err := s.findTable(t.Context(), createIfMissing)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -297,7 +297,7 @@ func TestExpiredPasswordCausesOneFailedLogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if _, err := s.findTable(t.Context(), true); err != nil {
+	if _, err := s.findTable(t.Context(), createIfMissing); err != nil {
 		t.Fatal(err)
 	}
 	server.Query("ALTER ROLE app PASSWORD 'second'")

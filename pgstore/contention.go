@@ -19,9 +19,9 @@ type contention struct {
 	busyUntil lease.Instant
 }
 
-// record records a row for which an update has lost a race. The period is counted from the row's
+// recordLostRace records that an update of r has lost a race. The period is counted from the row's
 // last write, because a server that cannot commit also keeps rows locked.
-func (c *contention) record(r row) {
+func (c *contention) recordLostRace(r row) {
 	age := time.Duration(max(r.server.clock-r.at, 0)) * time.Microsecond
 	c.mu.Lock()
 	defer c.mu.Unlock()

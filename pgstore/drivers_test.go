@@ -119,12 +119,12 @@ func TestRenewalInATransactionFailsOnAReadOnlyPrimary(t *testing.T) {
 	db.SetMaxOpenConns(1)
 	s := storeOnDB(t, db)
 	h := acquire(t, s, "n")
-	table, err := s.findTable(t.Context(), false)
+	table, err := s.findTable(t.Context(), lookUpOnly)
 	if err != nil {
 		t.Fatal(err)
 	}
 	renewWithRowLocked := func() error {
-		s.crowded.at(h.name).Store(true)
+		s.lockOnRenewal.at(h.name).Store(true)
 		renewal := func(r *record) (lease.Standing, error) { return r.queue.Standing(h.claim.ID, r.now()), nil }
 		_, err := s.update(t.Context(), target{db: s.conns.Load().renew, table: table, name: h.name}, shortcut{}, []operation{renewal})
 		return err

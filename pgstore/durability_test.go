@@ -162,7 +162,7 @@ func TestDelayedInsertIsSkipped(t *testing.T) {
 	if _, err := r.queue.Join(claim(long), r.now()); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.write(t.Context(), s.db, target{db: s.db, table: s.table.Load(), name: r.name}, r, false); !errors.Is(err, errConflict) {
+	if err := s.write(t.Context(), s.db, target{db: s.db, table: s.table.Load(), name: r.name}, r, writeAlone); !errors.Is(err, errConflict) {
 		t.Fatalf("write = %v, want %v", err, errConflict)
 	}
 	acquire(t, s, "n")

@@ -52,7 +52,7 @@ func TestFailedJoinReportsWhetherItHadNoEffect(t *testing.T) {
 			s.sweeper.interval = never
 			acquire(t, other, name)
 			join(t, s, name, claim(long), lease.Waiting) // marks the name as contended
-			table, err := s.findTable(t.Context(), true)
+			table, err := s.findTable(t.Context(), createIfMissing)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -107,7 +107,7 @@ func TestJoinThatReportsNoEffectLeavesItsUpdate(t *testing.T) {
 	s.sweeper.interval, s.writer = never, s.newWriter(long)
 	acquire(t, s, "n")
 	join(t, s, "n", claim(long), lease.Waiting)
-	table, err := s.findTable(t.Context(), true)
+	table, err := s.findTable(t.Context(), createIfMissing)
 	if err != nil {
 		t.Fatal(err)
 	}

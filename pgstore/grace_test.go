@@ -233,7 +233,7 @@ func TestEndedRenewalSendsNoCancelRequest(t *testing.T) {
 				for range tc.names {
 					refs = append(refs, acquire(t, s.Store, lease.NewID()).ref(long))
 				}
-				s.crowded.at(refs[0].Name).Store(true) // makes the update a transaction
+				s.lockOnRenewal.at(refs[0].Name).Store(true) // makes the update a transaction
 				ctx, cancel := context.WithTimeout(t.Context(), long)
 				defer cancel()
 				s.interrupt(t, tc.statement, func() error { return s.Renew(ctx, refs)[0].Err }, cancel)

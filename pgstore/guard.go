@@ -57,7 +57,7 @@ func guard(ctx context.Context, tx querier, h Hold) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errForeignToken, err)
 	}
-	rows, err := collect(withoutGrace(ctx), tx, scanRow(false), guardSQL, h.StoreName())
+	rows, err := collect(withoutGrace(ctx), tx, scanRow(rejectReadOnly), guardSQL, h.StoreName())
 	if err != nil {
 		return err
 	}

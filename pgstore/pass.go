@@ -16,7 +16,7 @@ type passResult struct {
 }
 
 func scanPassResult(scan scan) (res passResult, err error) {
-	res.row, err = scanRow(false)(func(dest ...any) error {
+	res.row, err = scanRow(rejectReadOnly)(func(dest ...any) error {
 		return scan(append([]any{&res.released, &res.next}, dest...)...)
 	})
 	return res, err
@@ -39,10 +39,10 @@ func (u *rowUpdate) attemptToPass(ctx context.Context, q querier) error {
 		return err
 	}
 	if res.released == 0 {
-		if err := u.prepareFrom(res.row, sent, false); err != nil {
+		if err := u.prepareFrom(res.row, sent, noGuardOpen); err != nil {
 			return err
 		}
-		return u.write(ctx, q, true)
+		return u.write(ctx, q, writeShared)
 	}
 	var released result
 	released.Standing = waitlist.Dated(lease.Standing{State: lease.Held, Ticket: res.released}, sent)

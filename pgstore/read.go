@@ -29,9 +29,27 @@ func scanServer(scan scan, dest ...any) (s serverState, err error) {
 // errNotPrimary has the SQLSTATE with which a write would fail, so that both are handled alike.
 var errNotPrimary = &pgconn.PgError{Severity: "ERROR", Code: readOnly, Message: "a read-only server may have outdated locks"}
 
+// A readOnlyRule selects whether a read accepts a read-only session on a primary.
+type readOnlyRule int
+
+const (
+	rejectReadOnly readOnlyRule = iota
+	allowReadOnly
+)
+
+// inspectionRule returns the rule for a read that leads to no write. It accepts a session that was
+// read-only from the start, such as a monitoring role's. One that became read-only may be on a demoted
+// primary.
+func (t *table) inspectionRule() readOnlyRule {
+	if t.server.readOnly {
+		return allowReadOnly
+	}
+	return rejectReadOnly
+}
+
 // checkPrimary rejects a server whose data may be stale.
-func (s serverState) checkPrimary(allowReadOnly bool) error {
-	if s.standby || (s.readOnly && !allowReadOnly) {
+func (s serverState) checkPrimary(rule readOnlyRule) error {
+	if s.standby || (s.readOnly && rule == rejectReadOnly) {
 		return errNotPrimary
 	}
 	return nil
@@ -58,25 +76,24 @@ func (r row) parse() (*record, error) {
 }
 
 // scanRow returns a decoder for rows from a primary.
-func scanRow(allowReadOnly bool) func(scan) (row, error) {
+func scanRow(rule readOnlyRule) func(scan) (row, error) {
 	return func(scan scan) (r row, err error) {
 		r.server, err = scanServer(scan, &r.name, &r.at, &r.last, &r.queue, &r.writer)
 		if err != nil {
 			return r, err
 		}
-		return r, r.server.checkPrimary(allowReadOnly)
+		return r, r.server.checkPrimary(rule)
 	}
 }
 
-// readRows runs a query that leads to no write. It accepts a session that was read-only from the
-// start, such as a monitoring role's. One that became read-only may be on a demoted primary.
+// readRows runs a query that leads to no write.
 func (s *Store) readRows(ctx context.Context, t *table, statement string, args ...any) ([]row, error) {
 	if err := s.checkOpen(ctx); err != nil {
 		return nil, err
 	}
 	var rows []row
 	err := s.retry(ctx, s.db, func(q querier, _ bool) (err error) {
-		rows, err = collect(ctx, q, scanRow(t.server.readOnly), statement, args...)
+		rows, err = collect(ctx, q, scanRow(t.inspectionRule()), statement, args...)
 		if err == nil && len(rows) == 0 {
 			return errNoRow
 		}
@@ -95,14 +112,14 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 }
 
 func (s *Store) inspect(ctx context.Context, name string) (lease.Queue, error) {
-	t, err := s.findTable(ctx, false)
+	t, err := s.findTable(ctx, lookUpOnly)
 	if err != nil {
 		return lease.Queue{}, err
 	}
 	if !t.exists {
 		return lease.Queue{Now: time.UnixMicro(t.server.clock)}, nil
 	}
-	kind := readKind{db: s.db, statements: t.inspect, allowReadOnly: t.server.readOnly} // see readRows
+	kind := readKind{db: s.db, statements: t.inspect, readOnlyRule: t.inspectionRule()}
 	var found row
 	err = s.retry(ctx, s.db, func(q querier, inTx bool) (err error) {
 		if inTx {
@@ -127,7 +144,7 @@ func (s *Store) inspect(ctx context.Context, name string) (lease.Queue, error) {
 // transaction stays open while the caller iterates.
 func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		t, err := s.findTable(ctx, false)
+		t, err := s.findTable(ctx, lookUpOnly)
 		if err != nil {
 			yield("", err)
 			return

@@ -12,14 +12,14 @@ import (
 
 // A readKind identifies the reads that can share a statement.
 type readKind struct {
-	db            database
-	statements    statementPair // a form of read.sql
-	allowReadOnly bool          // see checkPrimary
+	db           database
+	statements   statementPair // a form of read.sql
+	readOnlyRule readOnlyRule
 }
 
 // readOne reads a row with a statement of its own.
 func (k readKind) readOne(ctx context.Context, q querier, name string) (row, error) {
-	return collectOne(ctx, q, scanRow(k.allowReadOnly), k.statements.one, name)
+	return collectOne(ctx, q, scanRow(k.readOnlyRule), k.statements.one, name)
 }
 
 // readShared reads a row with a statement that is sent after the call has begun.
@@ -29,7 +29,7 @@ func (s *Store) readShared(ctx context.Context, k readKind, name string) (row, e
 
 func readTogether(ctx context.Context, k readKind, names []string) []batch.Result[row] {
 	results := make([]batch.Result[row], len(names))
-	rows, err := collect(ctx, k.db, scanRow(k.allowReadOnly), k.statements.many, encode(names))
+	rows, err := collect(ctx, k.db, scanRow(k.readOnlyRule), k.statements.many, encode(names))
 	if isRejected(err) {
 		return results // one name may be the cause, so each continues alone
 	}

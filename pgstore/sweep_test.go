@@ -44,7 +44,7 @@ func TestSweeperStopsAndRestarts(t *testing.T) {
 	pool := newPool(t, newSchema(t))
 	s := storeOn(t, pool, Options{})
 	s.sweeper.interval = 10 * time.Millisecond
-	if _, err := s.findTable(t.Context(), true); err != nil {
+	if _, err := s.findTable(t.Context(), createIfMissing); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -70,7 +70,7 @@ func TestSweepDoesNotScanTheTableForEachPage(t *testing.T) {
 	execute(t, address, Schema+fmt.Sprintf(`INSERT INTO redlatch_locks
 		SELECT i, 1, 1, CASE WHEN i <= %d THEN 1e18 ELSE 1 END, '', '' FROM generate_series(1, %d) AS i; ANALYZE redlatch_locks`, live, live+pages*sweepPage))
 	s := newStore(t, address, Options{})
-	if _, err := s.findTable(t.Context(), false); err != nil {
+	if _, err := s.findTable(t.Context(), lookUpOnly); err != nil {
 		t.Fatal(err)
 	}
 	tx := openTransaction(t, address, "SELECT") // its statistics are exact
@@ -152,7 +152,7 @@ func TestSweepNeedsNoAccessToRowPositions(t *testing.T) {
 func blocksRead(t *testing.T, address string) (blocks, deleted int) {
 	t.Helper()
 	s := newStore(t, address, Options{})
-	if _, err := s.findTable(t.Context(), false); err != nil {
+	if _, err := s.findTable(t.Context(), lookUpOnly); err != nil {
 		t.Fatal(err)
 	}
 	tx := openTransaction(t, address, "SELECT") // its statistics are exact

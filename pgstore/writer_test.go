@@ -64,7 +64,7 @@ func TestCrowdOnAFreeNameUsesTwoConnections(t *testing.T) {
 	for _, mode := range []lease.Mode{lease.Exclusive, lease.Shared} {
 		s := newStore(t, newSchema(t), Options{})
 		s.sweeper.interval, s.writer = never, s.newWriter(long)
-		if _, err := s.findTable(t.Context(), true); err != nil {
+		if _, err := s.findTable(t.Context(), createIfMissing); err != nil {
 			t.Fatal(err)
 		}
 		gate := gatedDB{s.db, make(chan struct{})}

@@ -88,7 +88,7 @@ var handoffMutants = []Mutant{
 	},
 	{
 		Name: "an announcement counts after its claim's ID was disclosed",
-		File: "pgstore/announce.go", Func: "announcement.record",
+		File: "pgstore/announce.go", Func: "announcement.receive",
 		Old: "!a.isDecided", New: "!a.isDecided || ticket != 0",
 		Dir: "pgstore", Run: "TestDoubtfulAnnouncement/forged",
 	},
