@@ -27,7 +27,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	}
 	w := s.addWaiter(s.keyspace(name), id)
 	defer s.removeWaiter(w, id)
-	readsOnce := rev == 0
+	readsOnce := rev == 0 // no standing has that revision, so the first poll ends the wait
 	if !readsOnce {
 		select { // a poll before the watch starts would have to be repeated
 		case <-w.started:
@@ -56,7 +56,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 
 // poll reads a lock on behalf of all its waiters.
 func (s *Store) poll(ctx context.Context, k keyspace) (*view, error) {
-	s.setBlockers(k, nil) // any deletion during the read may matter
+	s.clearBlockers(k) // any deletion during the read may matter
 	v, err := s.readSettled(ctx, k)
 	if err != nil {
 		return nil, err
@@ -126,15 +126,22 @@ func (s *Store) inWait(k keyspace, id string) bool {
 	return w != nil && w.waiters[id] > 0
 }
 
-// setBlockers tells the lock's watch which deletions require a poll. With a nil view, all do.
+// setBlockers tells the lock's watch which deletions require a poll.
 func (s *Store) setBlockers(k keyspace, v *view) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w := s.watches[k]; w != nil {
+		w.blockers = blockers(v.entries, w.waiters)
+	}
+}
+
+// clearBlockers tells the lock's watch that every deletion requires a poll.
+func (s *Store) clearBlockers(k keyspace) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if w := s.watches[k]; w != nil {
 		w.blockers = nil
-		if v != nil {
-			w.blockers = blockers(v.entries, w.waiters)
-		}
 	}
 }
 
