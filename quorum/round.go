@@ -42,7 +42,7 @@ type round struct {
 
 // runRound runs one round for the claim. The caller holds k.turn. A timeout is not an outage if a
 // majority has responded, as it has before a retry.
-func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim, retry bool) (*round, error) {
+func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim, isRetry bool) (*round, error) {
 	c.Hint = !c.NoWait
 	c.NoWait, c.Vote, c.Longest, c.OnSeal, c.MaxWaiters, c.Room, c.Age = true, true, s.o.LongestTTL, lease.SealFail, 0, 0, 0
 	r := &round{
@@ -77,11 +77,11 @@ func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim, retry boo
 	case <-r.done:
 		return r, nil
 	case <-ctx.Done():
-		split := r.abandon()
-		if retry {
+		wasSplit := r.abandon()
+		if isRetry {
 			return nil, splitError(ctx)
 		}
-		return nil, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Unrecognized: split}
+		return nil, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Unrecognized: wasSplit}
 	}
 }
 
@@ -132,7 +132,7 @@ func (r *round) join(i int) {
 		r.step()
 		return
 	}
-	r.record(i)
+	r.addToVote(i)
 	if durableErr != nil {
 		r.errs[i] = durableErr
 	}
@@ -227,8 +227,8 @@ func (s *Store) unreserve(k *claim, i int) {
 	s.pruneStates(k)
 }
 
-// record adds member i's response to the vote.
-func (r *round) record(i int) {
+// addToVote adds member i's response to the vote.
+func (r *round) addToVote(i int) {
 	st, err := r.responses[i], r.errs[i]
 	if err != nil {
 		r.s.free(r.k, i, 0)
@@ -304,10 +304,10 @@ func (r *round) step() {
 	}
 	switch state := r.vote.State(); {
 	case r.fatal != nil, state == vote.Lost && !r.mayFindHolder():
-		r.end(false)
+		r.fail()
 	case state == vote.Won:
-		r.end(true)
-	case state == vote.Lost, r.split():
+		r.win()
+	case state == vote.Lost, r.isSplit():
 		time.AfterFunc(splitGrace, r.endIfSplit)
 	}
 }
@@ -331,9 +331,9 @@ func (r *round) mayBeMajority(members int) bool {
 	return members+unknown >= vote.Majority(n)
 }
 
-// split reports whether a majority has responded, but too few have granted the lock. The caller holds
+// isSplit reports whether a majority has responded, but too few have granted the lock. The caller holds
 // r.mu.
-func (r *round) split() bool {
+func (r *round) isSplit() bool {
 	yes, no := r.vote.Answers()
 	majority := vote.Majority(len(r.s.members))
 	return yes < majority && yes+no >= majority
@@ -343,9 +343,9 @@ func (r *round) endIfSplit() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	lacksMajority := r.split() || r.vote.State() == vote.Lost
+	lacksMajority := r.isSplit() || r.vote.State() == vote.Lost
 	if !r.ended && lacksMajority {
-		r.end(false)
+		r.fail()
 	}
 }
 
@@ -373,23 +373,33 @@ func (r *round) raise(i int, ticket, fence uint64) {
 }
 
 // abandon fails an undecided round when its caller stops waiting.
-func (r *round) abandon() (split bool) {
+func (r *round) abandon() (wasSplit bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	if !r.ended {
-		r.end(false)
+		r.fail()
 	}
-	return r.split()
+	return r.isSplit()
 }
 
-// end finishes the round. The caller holds r.mu.
-func (r *round) end(won bool) {
-	r.ended, r.won = true, won
-	if won {
-		r.fence = r.vote.Fence()
-		r.keep()
-	}
+// win ends the round with the lock. The caller holds r.mu.
+func (r *round) win() {
+	r.ended = true
+	r.won = true
+	r.fence = r.vote.Fence()
+	r.keep()
+	r.finish()
+}
+
+// fail ends the round without the lock. The caller holds r.mu.
+func (r *round) fail() {
+	r.ended = true
+	r.finish()
+}
+
+// finish resolves the grants of a round that has ended, and wakes runRound.
+func (r *round) finish() {
 	for i := range r.responses {
 		r.resolveGrant(i)
 	}
