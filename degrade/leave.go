@@ -30,34 +30,35 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	defer k.end()
 
 	s.mu.Lock()
-	primary, sent, until, known, waiting := k.primaryTicket, k.sent, k.until, k.ticket, k.waiting
+	primaryTicket, sent, until, knownTicket, waiting := k.primaryTicket, k.sent, k.until, k.ticket, k.waiting
 	s.mu.Unlock()
-	if ticket != 0 && ticket != known {
+	isOnPrimary := primaryTicket != 0
+	if ticket != 0 && ticket != knownTicket {
 		return lease.Standing{State: lease.Gone}, nil
 	}
 	if ticket != 0 {
-		ticket = primary
+		ticket = primaryTicket
 	}
 	var st lease.Standing
 	var unconfirmed error // the primary applied the release, but a failover may undo it
-	if primary != 0 {
+	if isOnPrimary {
 		st, unconfirmed = s.primary.Leave(ctx, name, id, ticket, seal)
 		if unconfirmed != nil && !driver.Done(unconfirmed) {
 			return lease.Standing{}, unconfirmed
 		}
-		st.Ticket = known
+		st.Ticket = knownTicket
 		if st.State != lease.Held && (!st.Seal.Closed() || st.Seal.Victim != seal.Victim) {
 			seal = lease.Seal{} // the primary did not store the seal, so the local store must not either
 		}
 	}
-	local, err := s.local.Leave(ctx, name, id, 0, localSeal(seal, primary != 0))
+	local, err := s.local.Leave(ctx, name, id, 0, localSeal(seal, isOnPrimary))
 	switch {
-	case primary != 0: // ignore a local failure: that lock expires with its lease
+	case isOnPrimary: // ignore a local failure: that lock expires with its lease
 	case err != nil:
 		return lease.Standing{}, err
 	default:
 		st = local
-		if known == 0 {
+		if knownTicket == 0 {
 			st.Ticket = 0
 		}
 		if waiting && st.State == lease.Held {
@@ -65,8 +66,8 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		}
 	}
 	s.removeClaim(name, id)
-	if unacknowledged := primary == 0 && sent; unacknowledged {
-		joinFailed := known == 0
+	if unacknowledged := !isOnPrimary && sent; unacknowledged {
+		joinFailed := knownTicket == 0
 		withdrawn := false
 		if joinFailed {
 			withdrawn = s.withdraw(ctx, name, id)

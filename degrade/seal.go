@@ -9,9 +9,9 @@ import (
 // A local copy of the primary's seal notifies the claims that are waiting on this host. No other
 // claim may trust it, because another host can remove the original.
 
-// localSeal returns the seal for the local store. shared reports whether the primary has it too.
-func localSeal(seal lease.Seal, shared bool) lease.Seal {
-	if !shared && isCopy(seal) {
+// localSeal returns the seal for the local store. isOnPrimary reports whether the primary has it too.
+func localSeal(seal lease.Seal, isOnPrimary bool) lease.Seal {
+	if !isOnPrimary && isCopy(seal) {
 		seal.Reason = "stored on this host only"
 	}
 	return seal
