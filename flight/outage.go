@@ -49,7 +49,15 @@ func (o *outage) known() bool {
 	return !o.until.IsZero()
 }
 
-func (o *outage) set(until time.Time) {
+// end records that the store has responded.
+func (o *outage) end() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	o.until = time.Time{}
+}
+
+func (o *outage) avoidUntil(until time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -59,8 +67,9 @@ func (o *outage) set(until time.Time) {
 // withoutLock reports whether loads run without the lock because of an outage.
 func (g *Group) withoutLock() bool { return g.o.LoadIfUnavailable && g.outage.known() }
 
-func (g *Group) recordOutage(err error) {
-	g.outage.set(time.Now().Add(outagePause))
+// avoidStore makes loads avoid the store for outagePause, and warns of the outage err.
+func (g *Group) avoidStore(err error) {
+	g.outage.avoidUntil(time.Now().Add(outagePause))
 	g.warn(fmt.Errorf("loads avoid the lock store for %v: %w", outagePause, err))
 }
 
@@ -73,9 +82,9 @@ func (g *Group) probe(key string) {
 	go func() {
 		defer g.outage.probing.Store(false)
 		if _, err := g.locks.Inspect(context.Background(), key); driver.Outage(err) {
-			g.recordOutage(err)
+			g.avoidStore(err)
 			return
 		}
-		g.outage.set(time.Time{})
+		g.outage.end()
 	}()
 }
