@@ -126,7 +126,7 @@ def test_canceled_wait_is_withdrawn_and_leaves_no_entries(agent):
             await asyncio.wait_for(redlatch.acquire_async("x"), 0.01)
         connection = held._hold._connection
         assert not connection._pending and not connection._probed
-        assert held._hold.agent.claims == {held._hold.id: True}
+        assert held._hold.agent.claims == {held._hold.id: "granted"}
 
     agent.run(main())
     assert agent.sent("cancel", "hold") == agent.sent("acquire", "id")[1:]
