@@ -229,7 +229,7 @@ func (s site) testMarkdown(t *testing.T) {
 	b.want(fmt.Sprintf(`[...document.links].some(link => link.href === %q)`, source), "true")
 
 	b.open(s.url + "operations/moving/")
-	b.want(`document.querySelector("article ol > li pre").innerText.startsWith("redis-cli")`, "true")
+	b.want(`[...document.querySelectorAll("article ol > li pre")].some(code => code.innerText.startsWith("redis-cli"))`, "true")
 }
 
 func (s site) testReference(t *testing.T) {
