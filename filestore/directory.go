@@ -38,7 +38,7 @@ func (d *directory) open() (err error) {
 	if err != nil {
 		return d.fault("", "", err)
 	}
-	_, err = d.checkDir(d.top, "")
+	_, err = d.secureDir(d.top, "")
 	if err != nil {
 		return err
 	}
@@ -57,13 +57,13 @@ func (d *directory) openSub(name string) (*dirRoot, error) {
 	}
 	// Other Stores open the pipes by path, so a symbolic link is not acceptable.
 	if info, err := d.top.Lstat(name); err == nil && !info.IsDir() {
-		return nil, d.fault("", name, notRegular(name))
+		return nil, d.fault("", name, wrongFileType(name))
 	}
 	root, err := d.top.OpenRoot(name)
 	if err != nil {
 		return nil, d.fault("", name, err)
 	}
-	if _, err := d.checkDir(root, name); err != nil {
+	if _, err := d.secureDir(root, name); err != nil {
 		_ = root.Close()
 		return nil, err
 	}
@@ -91,9 +91,9 @@ func (d *directory) checkAncestors() error {
 	return nil
 }
 
-// checkDir validates a directory after it has been opened, so that it cannot be replaced between
-// the check and its use.
-func (d *directory) checkDir(root *dirRoot, sub string) (fs.FileInfo, error) {
+// secureDir validates a directory, and restores the private mode of a subdirectory, which chmod -R may
+// have changed. It takes an open directory, which cannot be replaced between the check and its use.
+func (d *directory) secureDir(root *dirRoot, sub string) (fs.FileInfo, error) {
 	f, err := root.Open(".")
 	if err != nil {
 		return nil, d.fault("", sub, err)
@@ -108,8 +108,7 @@ func (d *directory) checkDir(root *dirRoot, sub string) (fs.FileInfo, error) {
 		if err := checkOwn(path, info); err != nil {
 			return nil, err
 		}
-		// Restore the private mode, for example after chmod -R.
-		if sub != "" {
+		if isSubdirectory := sub != ""; isSubdirectory {
 			if err := makePrivate(f, info); err != nil {
 				return nil, d.fault("", sub, err)
 			}
@@ -138,7 +137,7 @@ func openRegular(root fileOpener, file string, flag int) (*os.File, error) {
 	info, err := root.Lstat(file)
 	if err == nil {
 		if !info.Mode().IsRegular() {
-			return nil, notRegular(file)
+			return nil, wrongFileType(file)
 		}
 		if err := foreign(info); err != nil {
 			return nil, &os.PathError{Op: "open", Path: file, Err: err}
@@ -154,11 +153,14 @@ func openRegular(root fileOpener, file string, flag int) (*os.File, error) {
 	return f, err
 }
 
-func notRegular(file string) error { return &os.PathError{Op: "open", Path: file, Err: syscall.ELOOP} }
+// wrongFileType returns the error of opening a symbolic link with O_NOFOLLOW.
+func wrongFileType(file string) error {
+	return &os.PathError{Op: "open", Path: file, Err: syscall.ELOOP}
+}
 
-// inPlace returns an error if the records' directory is no longer at its path. Other processes would use a
-// new directory, so locks in this one would not exclude them.
-func (d *directory) inPlace() error {
+// checkInPlace returns an error if the records' directory is no longer at its path. Other processes would
+// use a new directory, so locks in this one would not exclude them.
+func (d *directory) checkInPlace() error {
 	found, err := os.Stat(filepath.Join(d.dir, namesDir))
 	if err == nil && !os.SameFile(found, d.namesInfo) {
 		err = &os.PathError{Op: "open", Path: d.dir, Err: fs.ErrNotExist}
@@ -245,8 +247,8 @@ func (d *directory) write(file string, text []byte, durable bool) error {
 	if err == nil && durable {
 		err = f.Sync()
 	}
-	if closed := f.Close(); err == nil {
-		err = closed
+	if closeErr := f.Close(); err == nil {
+		err = closeErr
 	}
 	if err != nil {
 		_ = d.names.Remove(file) // free its space
@@ -256,7 +258,7 @@ func (d *directory) write(file string, text []byte, durable bool) error {
 
 // files lists the names' files.
 func (d *directory) files() ([]string, error) {
-	if err := d.inPlace(); err != nil {
+	if err := d.checkInPlace(); err != nil {
 		return nil, err
 	}
 	f, err := d.names.Open(".")

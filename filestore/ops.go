@@ -201,7 +201,7 @@ func (s *Store) updateLocked(sh *shard, name string, f func(*record, time.Time, 
 
 // snapshot returns a name's current state.
 func (s *Store) snapshot(ctx context.Context, name string) (*record, error) {
-	if err := s.inPlace(); err != nil {
+	if err := s.checkInPlace(); err != nil {
 		return nil, err
 	}
 	r, err := s.peek(ctx, fileName(name), name)

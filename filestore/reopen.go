@@ -33,7 +33,7 @@ func follow[T any](s *Store, f func(*Store) (T, error)) (T, error) {
 	return f(s.current.Load())
 }
 
-func (s *Store) removed() bool { return errors.Is(s.inPlace(), fs.ErrNotExist) }
+func (s *Store) removed() bool { return errors.Is(s.checkInPlace(), fs.ErrNotExist) }
 
 // reopen replaces old, unless another call has done so.
 func (s *Store) reopen(old *Store) error {

@@ -130,7 +130,7 @@ func (s *Store) try(sh *shard) (bool, error) {
 	}
 	found, err := s.top.Lstat(sh.file)
 	if err == nil && os.SameFile(found, sh.info) {
-		if err := s.inPlace(); err != nil {
+		if err := s.checkInPlace(); err != nil {
 			_ = unlock(sh.open)
 			return false, err
 		}

@@ -49,7 +49,7 @@ func (s *Store) wait(ctx context.Context, name, id string, rev uint64) (lease.St
 
 func (s *Store) unchanged(name string, seen pollState) bool {
 	text, err := s.text(fileName(name))
-	return err == nil && bytes.HasPrefix(text, []byte(seen.head)) && elapsed.Now() < seen.due && s.inPlace() == nil &&
+	return err == nil && bytes.HasPrefix(text, []byte(seen.head)) && elapsed.Now() < seen.due && s.checkInPlace() == nil &&
 		!slices.ContainsFunc(seen.holders, s.dead)
 }
 

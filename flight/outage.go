@@ -27,19 +27,20 @@ type outage struct {
 	until time.Time // zero if the store responded last time
 }
 
-// avoid reports whether the caller should not try the store. After each pause, one caller does.
-func (o *outage) avoid() bool {
+// admit reports whether the caller may try the store. During an outage, it admits one caller after each
+// pause, and starts the next pause.
+func (o *outage) admit() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	if o.until.IsZero() {
-		return false
-	}
-	if time.Now().Before(o.until) {
 		return true
 	}
+	if time.Now().Before(o.until) {
+		return false
+	}
 	o.until = time.Now().Add(outagePause)
-	return false
+	return true
 }
 
 func (o *outage) known() bool {

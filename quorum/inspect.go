@@ -57,8 +57,8 @@ func (s *Store) Away() *NoQuorumError {
 	e := &NoQuorumError{Of: len(s.members)}
 	for _, m := range s.members {
 		m.mu.Lock()
-		if m.last != nil {
-			e.Nodes = append(e.Nodes, NodeError{Node: m.Name, Err: m.last})
+		if m.lastErr != nil {
+			e.Nodes = append(e.Nodes, NodeError{Node: m.Name, Err: m.lastErr})
 		}
 		m.mu.Unlock()
 	}

@@ -18,12 +18,12 @@ type member struct {
 	Member
 	s *Store
 
-	mu      sync.Mutex
-	breaker vote.Breaker
-	run     run              // the server process that responded last
-	last    error            // the result of the last call
-	pending []pendingRelease // unacknowledged releases, oldest first
-	busy    bool             // a goroutine is retrying them
+	mu         sync.Mutex
+	breaker    vote.Breaker
+	run        run              // the server process that responded last
+	lastErr    error            // the result of the last call
+	pending    []pendingRelease // unacknowledged releases, oldest first
+	isRetrying bool             // a goroutine is retrying them
 }
 
 // pendingRelease is a claim to remove from a server. It is retried until the server acknowledges it
@@ -51,7 +51,7 @@ func (m *member) call(ctx context.Context, f func(ctx context.Context) error) er
 	if !responded && errors.Is(err, context.Canceled) {
 		return err // cancellation is not a server failure
 	}
-	m.last = err
+	m.lastErr = err
 	if responded || ctx.Err() == nil { // neither is the caller's shorter deadline
 		m.breaker.Report(elapsed.Now(), responded)
 	}
@@ -71,9 +71,10 @@ func (m *member) durable(id string) (bool, error) {
 
 // run tracks a server process between restarts, on the local clock.
 type run struct {
-	id          string
-	first, last lease.Instant // times of its first and last responses
-	began       lease.Instant // the latest start time that its responses imply
+	id            string
+	firstResponse lease.Instant
+	lastResponse  lease.Instant
+	began         lease.Instant // the latest start time that its responses imply
 }
 
 // age returns a conservative estimate of the server's uptime. The reported uptime follows the
@@ -94,13 +95,14 @@ func (m *member) age(n lease.Node) time.Duration {
 	case n.ID:
 		began = max(began, m.run.began)
 	case "":
-		m.run = run{id: n.ID, first: now}
+		m.run = run{id: n.ID, firstResponse: now}
 	default:
-		began = max(began, m.run.last)
-		m.run = run{id: n.ID, first: now}
+		began = max(began, m.run.lastResponse)
+		m.run = run{id: n.ID, firstResponse: now}
 	}
-	m.run.last, m.run.began = now, began
-	return max(now.Sub(began), now.Sub(m.run.first))
+	m.run.lastResponse = now
+	m.run.began = began
+	return max(now.Sub(began), now.Sub(m.run.firstResponse))
 }
 
 // allow reports whether the circuit breaker allows a call.
@@ -116,7 +118,7 @@ func (m *member) skipError(now lease.Instant) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	return fmt.Errorf("%w, unresponsive for %v: %w", errSkipped, m.breaker.Silent(now).Round(time.Millisecond), m.last)
+	return fmt.Errorf("%w, unresponsive for %v: %w", errSkipped, m.breaker.Silent(now).Round(time.Millisecond), m.lastErr)
 }
 
 // targets selects the members to call: those that their circuit breakers allow or, if those do not
@@ -144,20 +146,20 @@ func (m *member) undo(l pendingRelease) {
 	defer m.mu.Unlock()
 
 	m.pending = append(m.pending, l)
-	if m.busy || m.s.ctx.Err() != nil {
+	if m.isRetrying || m.s.ctx.Err() != nil {
 		return
 	}
-	m.busy = true
-	m.s.work.Go(m.work)
+	m.isRetrying = true
+	m.s.work.Go(m.retryReleases)
 }
 
-// work retries the pending releases in sequence, so an unresponsive server needs only one
+// retryReleases retries the pending releases in sequence, so an unresponsive server needs only one
 // goroutine.
-func (m *member) work() {
-	for fails := 0; ; {
+func (m *member) retryReleases() {
+	for failures := 0; ; {
 		m.mu.Lock()
 		if len(m.pending) == 0 {
-			m.pending, m.busy = nil, false
+			m.pending, m.isRetrying = nil, false
 			m.mu.Unlock()
 			return
 		}
@@ -170,7 +172,7 @@ func (m *member) work() {
 		_, err := m.s.leaveAt(m, l)
 		switch {
 		case !retryable(err):
-			fails = 0
+			failures = 0
 			m.finishFirst(l)
 			continue
 		case m.s.ctx.Err() != nil:
@@ -179,12 +181,12 @@ func (m *member) work() {
 			m.finishFirst(l)
 			continue
 		}
-		fails++
+		failures++
 		const (
 			basePause    = 20 * time.Millisecond
 			maxDoublings = 10 // prevents overflow
 		)
-		slept := elapsed.Pause(m.s.ctx, min(basePause<<min(fails, maxDoublings), time.Second))
+		slept := elapsed.Pause(m.s.ctx, min(basePause<<min(failures, maxDoublings), time.Second))
 		if !slept {
 			return
 		}
