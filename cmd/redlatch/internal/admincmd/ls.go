@@ -84,7 +84,7 @@ converted redis-py locks, add ?prefix= to the store URL.`,
 			if err := checkLS(a, &o); err != nil {
 				return err
 			}
-			a.ReadOnly = true
+			a.CreatesNoDirectory = true
 			return a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 				return ls(a, ctx, locks, store, &o)
 			})

@@ -80,7 +80,7 @@ it is free, use redlatch run -w.`,
 
 // wait waits for a lock, or for all that match a pause's pattern if many is set.
 func wait(a *app.App, name string, many bool, timeout time.Duration, sharing flags.Sharing) error {
-	a.ReadOnly = true
+	a.CreatesNoDirectory = true
 	return a.Query(app.QueryTimeout, func(query context.Context, locks *redlatch.Locker, store string) error {
 		if err := sharing.Check(locks.Features(), store); err != nil {
 			return err

@@ -50,9 +50,11 @@ func IsTerminal(fd int) bool {
 	return err == nil
 }
 
+func (t *terminal) foregroundGroup() (int, error) { return unix.IoctlGetInt(t.fd, unix.TIOCGPGRP) }
+
 // foreground reports whether our process group is in the foreground.
 func (t *terminal) foreground() bool {
-	group, err := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
+	group, err := t.foregroundGroup()
 	return err == nil && group == t.own
 }
 
@@ -62,13 +64,16 @@ func (t *terminal) lend(group int) {
 	}
 }
 
-// reclaim takes the terminal back if group still has it. Group 0 matches any group.
+// anyGroup matches every process group. No group has this ID.
+const anyGroup = 0
+
+// reclaim takes the terminal back if group still has it.
 func (t *terminal) reclaim(group int) {
 	if t == nil || !t.lent {
 		return
 	}
-	now, err := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
-	groupHasTerminal := group == 0 || now == group
+	current, err := t.foregroundGroup()
+	groupHasTerminal := group == anyGroup || current == group
 	if err == nil && groupHasTerminal {
 		t.ignoreWriteStops()
 		_ = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, t.own)
@@ -92,9 +97,9 @@ func (t *terminal) close() {
 // Stops delivers the signals that stop the command, but not other processes in its group.
 func (c *Child) Stops() <-chan syscall.Signal { return c.stops }
 
-// NeedsTerminal moves the command to the foreground if sig stopped it for accessing the terminal
-// and we are in the foreground. If it returns true, the caller must call Continue.
-func (c *Child) NeedsTerminal(sig syscall.Signal) bool {
+// LendTerminalIfNeeded moves the command to the foreground if sig stopped it for accessing the
+// terminal and we are in the foreground. If it returns true, the caller must call Continue.
+func (c *Child) LendTerminalIfNeeded(sig syscall.Signal) bool {
 	accessedTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
 	if c.tty == nil || !accessedTerminal || !c.tty.foreground() {
 		return false
@@ -111,7 +116,7 @@ func (c *Child) Suspend() bool {
 		return false
 	}
 	c.Signal(syscall.SIGSTOP)
-	if now, err := unix.IoctlGetInt(c.tty.fd, unix.TIOCGPGRP); err == nil && now == c.pid {
+	if group, err := c.tty.foregroundGroup(); err == nil && group == c.pid {
 		_ = unix.IoctlSetPointerInt(c.tty.fd, unix.TIOCSPGRP, c.tty.own)
 	}
 	// The shell waits for the whole job, so stop our whole process group.

@@ -49,7 +49,7 @@ func run(a *app.App, o *options) error {
 
 func openStore(a *app.App, o *options) (*app.Store, error) {
 	if !o.demo {
-		// App.ReadOnly would never notice a lock directory that is created later.
+		// App.CreatesNoDirectory would never notice a lock directory that is created later.
 		return a.Open()
 	}
 	store, err := demo.Start()
