@@ -9,6 +9,8 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/elect"
 	"github.com/redlatch/redlatch/flight"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/once"
 )
 
@@ -272,5 +274,115 @@ func TestShutdownEndsCampaignButNotTerm(t *testing.T) {
 		cancel()
 		leader.mustReturn(t, context.Canceled)
 		shutdown.mustReturn(t, nil)
+	})
+}
+
+func TestCloseEndsWaitersAndReleases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memstore.New()
+		l := locker(t, store, redlatch.Config{})
+		other := locker(t, store, redlatch.Config{})
+		blocker := mustLock(t, other, "busy", redlatch.Options{})
+		var holds []*redlatch.Held
+		for _, name := range []string{"a", "b", "c"} {
+			holds = append(holds, mustLock(t, l, name, redlatch.Options{}))
+		}
+		waits := make(chan error, 1)
+		go func() {
+			_, err := l.Lock(t.Context(), "busy", redlatch.Options{})
+			waits <- err
+		}()
+		synctest.Wait()
+		if err := l.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+		mustBe(t, <-waits, redlatch.ErrClosed)
+		for _, held := range holds {
+			if held.Context().Err() == nil {
+				t.Errorf("%s is still valid", held.Name())
+			}
+			free, err := other.TryLock(t.Context(), held.Name(), redlatch.Options{})
+			if err != nil {
+				t.Errorf("%s was not released: %v", held.Name(), err)
+				continue
+			}
+			mustUnlock(t, free)
+		}
+		q, err := other.Inspect(t.Context(), "busy")
+		if err != nil || len(q.Waiters()) != 0 {
+			t.Errorf("%d waiters left (%v)", len(q.Waiters()), err)
+		}
+		mustUnlock(t, blocker)
+		if err := l.Close(t.Context()); err != nil {
+			t.Errorf("closed twice: %v", err)
+		}
+	})
+}
+
+func TestCloseReleasesAHoldPastMaxHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memstore.New()
+		l := locker(t, store, redlatch.Config{})
+		held := mustLock(t, l, "x", redlatch.Options{TTL: time.Minute, MaxHold: time.Second})
+		if loss := awaitLoss(t, held); loss.Why != lease.HeldTooLong {
+			t.Errorf("lost because %v", &loss)
+		}
+		if err := l.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if q, err := store.Inspect(t.Context(), "x"); err != nil || len(q.Claims) != 0 {
+			t.Errorf("%d claims are left, error %v", len(q.Claims), err)
+		}
+	})
+}
+
+// A program may exit when Close returns, which would drop a release in flight.
+func TestCloseWaitsForAnUnlockInFlight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, m := pair(t)
+		held := mustLock(t, a, "x", redlatch.Options{})
+		m.set(func(m *faultyStore) {
+			m.before = func(ctx context.Context, verb string) {
+				if verb == "leave" {
+					time.Sleep(500 * time.Millisecond)
+				}
+			}
+		})
+		unlocked := make(chan error, 1)
+		go func() { unlocked <- held.Unlock() }()
+		synctest.Wait()
+		if err := a.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+		free, err := b.TryLock(t.Context(), "x", redlatch.Options{})
+		if err != nil {
+			t.Errorf("the lock is still held after Close: %v", err)
+		} else {
+			mustUnlock(t, free)
+		}
+		if err := <-unlocked; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestCloseIsBoundedByItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &faultyStore{Store: memstore.New()}
+		l, err := redlatch.New(m, redlatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		mustLock(t, l, "x", redlatch.Options{TTL: time.Minute})
+		m.set(func(m *faultyStore) { m.hung = true })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		start := time.Now()
+		mustBe(t, l.Close(ctx), context.DeadlineExceeded)
+		if took := time.Since(start); took > 1100*time.Millisecond {
+			t.Errorf("took %v", took)
+		}
+		m.set(func(m *faultyStore) { m.hung = false })
+		_ = l.Close(t.Context())
 	})
 }

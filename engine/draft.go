@@ -25,15 +25,16 @@ type draft struct {
 	next      Record
 }
 
-// prepare returns the draft that results from old.
+// prepare returns the draft that results from old. It also adapts the update to what it finds there.
 func (u *update) prepare(old reading) (*draft, error) {
 	r, err := decode(u.name, old.Record)
 	if err != nil {
 		return nil, err
 	}
-	before := u.observeQueue(&r.Queue)
+	before := queueSummary{claims: len(r.Queue.Claims), lastTicket: r.Queue.Last}
+	u.limits = u.limitsFor(&r.Queue)
 	outs, needsWrite := u.runRequests(r, old.sentAt)
-	u.observeOutcomes(before, &r.Queue, outs)
+	u.adaptRetries(before, &r.Queue, outs)
 
 	othersAwaitWrite := u.reservation != 0 && old.Version == u.reservation
 	d := &draft{update: u, old: old, queue: &r.Queue, outs: outs, mustWrite: needsWrite || othersAwaitWrite}
@@ -72,17 +73,10 @@ type queueSummary struct {
 	lastTicket uint64
 }
 
-// observeQueue sets the update's limits for the queue that an attempt has read.
-func (u *update) observeQueue(q *lease.Queue) queueSummary {
-	u.limits = u.limitsFor(q)
-	return queueSummary{claims: len(q.Claims), lastTicket: q.Last}
-}
-
-// observeOutcomes adapts the update's next attempts, and the name's next updates, to the result of the
-// requests.
-func (u *update) observeOutcomes(before queueSummary, q *lease.Queue, outs [][]driver.Outcome) {
-	for _, request := range outs {
-		for _, out := range request {
+// adaptRetries sets the backoff of the update's next attempts, and whether the name counts as contended.
+func (u *update) adaptRetries(before queueSummary, q *lease.Queue, outs [][]driver.Outcome) {
+	for _, outsOfRequest := range outs {
+		for _, out := range outsOfRequest {
 			wasHolder := out.State == lease.Held && out.Ticket <= before.lastTicket
 			u.holds = u.holds || wasHolder
 		}

@@ -1,4 +1,4 @@
-// Package withdraw removes the claims that a Locker no longer wants, after their callers have returned.
+// Package withdraw removes the claims that a Locker no longer wants, in the background.
 package withdraw
 
 import (
@@ -75,8 +75,10 @@ type pendingRelease struct {
 	expires  lease.Instant
 	due      lease.Instant
 	failures int
-	tried    chan struct{} // if not nil, closed after the first call
+	tried    chan struct{} // closed after the first call of a withdrawal; nil for a release or a retry
 }
+
+func (p *pendingRelease) isUntriedWithdrawal() bool { return p.tried != nil }
 
 func noSeal(lease.Instant) lease.Seal { return lease.Seal{} }
 
@@ -123,7 +125,7 @@ func (r *Retrier) add(p *pendingRelease) {
 		return // an Unlock that is repeated after Close must not start a goroutine
 	}
 	e := r.pending.PushBack(p)
-	if isWithdrawal := p.tried != nil; isWithdrawal && !r.outage {
+	if p.isUntriedWithdrawal() && !r.outage {
 		r.fresh[p.name] = append(r.fresh[p.name], e)
 	}
 	if r.workers < retryWorkers {
@@ -173,7 +175,7 @@ func (r *Retrier) try(p *pendingRelease) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.values), lease.ReleaseTimeout(r.latency.Latest()))
 	defer cancel()
 	err := r.leave(ctx, p.name, p.id, p.seal(elapsed.Now()))
-	if p.tried != nil {
+	if p.isUntriedWithdrawal() {
 		close(p.tried)
 	}
 	return err

@@ -8,6 +8,8 @@
 // of scheduling. The margin is the time from when a goroutine observes the cancellation to that
 // acquisition. It consists of the drift allowance (1% of the TTL plus 2 ms) and the time a waiter
 // takes to notice the expiry.
+//
+// The package also tests Unlock and Close on a server that has stopped responding.
 package cutoff
 
 import (
