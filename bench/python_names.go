@@ -13,9 +13,8 @@ var namesWorker string
 // An ownLoad configures a Python process in which each thread or asyncio task has its own lock.
 type ownLoad struct {
 	Library        string
-	Threads, Tasks int    // one of them is 0
-	URL            string // if not empty, replaces the Redis server
-	Cached         bool   // call a cached function instead of acquiring a lock
+	Threads, Tasks int  // one of them is 0
+	Cached         bool // call a cached function instead of acquiring a lock
 }
 
 // pythonOwnNames compares the package with redis-py and baselineRelease.

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// baselineRelease is the commit whose command and Python package the current ones must keep up with.
+	// baselineRelease is the commit whose Python package the current one must keep up with.
 	baselineRelease = "d9e3eb5"
 
 	// slowStartRelease is the last commit whose agent stalled before its first lock.

@@ -167,21 +167,3 @@ func inSQL(start sqlStarter, roundTrip time.Duration, l sqlLoad) scenario {
 		return all, nil
 	}}
 }
-
-// pythonInSQL compares the Python package with uncombinedRelease. Each task has its own name.
-func pythonInSQL(start sqlStarter, roundTrip time.Duration, tasks int) scenario {
-	return scenario{columns: []metric{rate, waitP50, waitP99, failed}, base: uncombinedRelease, open: func(s server) ([]contender, error) {
-		db := s.startSQL(start, roundTrip)
-		return eachPythonClient(uncombinedRelease, nil, func(s server, c pythonClient) (roundFunc, error) {
-			l := ownLoad{Library: c.library, Tasks: tasks, URL: db.newSchema("client_" + c.name)}
-			children, err := c.runtime.start(s, 1, namesWorker, l)
-			return func(d time.Duration) (figures, error) {
-				workers, err := runRound[[]worker](children, d)
-				if err != nil {
-					return nil, err
-				}
-				return sample{Workers: workers[0]}.figures(), nil
-			}, err
-		})(s)
-	}}
-}

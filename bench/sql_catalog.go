@@ -46,7 +46,6 @@ func sqlScenarios() (all []scenario) {
 			for _, l := range sqlLoads {
 				add(prefix+l.name+network.name, db.title+l.title+network.title, inSQL(db.start, network.roundTrip, l.load))
 			}
-			add(prefix+"python"+network.name, db.title+"Python, 256 tasks"+network.title, pythonInSQL(db.start, network.roundTrip, 256))
 		}
 	}
 	return all

@@ -78,7 +78,7 @@ async def run_task(new_lock: NewLock, name: str, start: int, duration: int) -> W
 
 def main() -> None:
     load = json.loads(sys.argv[1])
-    library, url = load["Library"], load["URL"] or os.environ["REDLATCH_URL"]
+    library, url = load["Library"], os.environ["REDLATCH_URL"]
     if load["Cached"]:
         new_lock = connect_cache(library, url)
     else:

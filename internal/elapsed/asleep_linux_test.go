@@ -110,9 +110,3 @@ func TestSuspendIsVisibleToAllGoroutines(t *testing.T) {
 		all.Wait()
 	}
 }
-
-func BenchmarkNow(b *testing.B) {
-	for b.Loop() {
-		Now()
-	}
-}

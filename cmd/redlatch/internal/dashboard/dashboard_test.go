@@ -333,21 +333,6 @@ func TestRunListShowsStoppedBackgroundProcesses(t *testing.T) {
 	}
 }
 
-func BenchmarkPages(b *testing.B) {
-	s := manyLocks(10_000)
-	for i := range 200 {
-		s.Jobs = append(s.Jobs, snapshot.Job{Name: s.Locks[i].Name, Runs: make([]snapshot.Run, 50)})
-	}
-	h := handler(s, nil)
-	for name, target := range map[string]string{"locks": "/", "search": "/?q=host&sort=age", "jobs": "/jobs"} {
-		b.Run(name, func(b *testing.B) {
-			for b.Loop() {
-				get(b, h, target)
-			}
-		})
-	}
-}
-
 func TestPagesSayWhyJobsFailed(t *testing.T) {
 	failed := func(name string, run snapshot.Run) snapshot.Job {
 		return snapshot.Job{Name: name, Failed: true, Runs: []snapshot.Run{{Running: true}, run}, LastFailure: &run}
