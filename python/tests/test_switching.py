@@ -1,8 +1,10 @@
 """Switches from the locks of module handwritten as docs/migrating.md describes, and rolls back."""
 
+import gzip
 import itertools
 import os
 import re
+import subprocess
 import textwrap
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -206,6 +208,31 @@ def test_old_check_around_once_does_not_repeat_a_job(name, r, redis_url):
         assert count_runs(old, new) == count_runs(new, old) == 2
         for other in old, new:
             assert count_runs(both, other) == count_runs(other, both) == 1
+
+
+def test_old_check_in_a_script_leaves_a_failed_run_to_the_operator(
+    binary, private_redis_url, tmp_path
+):
+    both = pages.example(PAGE, "job:export", "sh").replace("-h redis-1", f"-u {private_redis_url}")
+    both = both.replace("--per day --tz UTC", "--slot today")  # the test can span midnight
+    check, new = both.split("&&")
+    old = f"{check} && ./export.sh | gzip > export.gz"
+    (tmp_path / "redlatch").symlink_to(binary)
+    path = f"{tmp_path}{os.pathsep}{os.environ['PATH']}"
+    env = {**os.environ, "REDLATCH_URL": private_redis_url, "PATH": path}
+    job, runs = tmp_path / "export.sh", tmp_path / "runs"
+
+    def count_runs(lines, outcome):
+        job.write_text(f"#!/bin/sh\necho run >> runs\n{outcome}\n")
+        job.chmod(0o755)
+        runs.write_text("")
+        for line in lines:
+            subprocess.run(line, shell=True, cwd=tmp_path, env=env, check=False)
+        return len(runs.read_text().split())
+
+    assert count_runs([both, old, both], outcome="kill $PPID") == 1
+    assert count_runs([new, old, both, new], outcome="echo rows") == 1
+    assert gzip.decompress((tmp_path / "export.gz").read_bytes()) == b"rows\n"
 
 
 @pytest.mark.proof
