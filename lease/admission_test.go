@@ -10,6 +10,7 @@ import (
 type line struct {
 	slots      int // 0 is an exclusive lock
 	holdAge    time.Duration
+	longJobs   int // the first holders, whose holds are half an hour old instead
 	waiters    int
 	areReaders bool          // of the waiters
 	onSeal     OnSeal        // of the waiters
@@ -34,8 +35,11 @@ func (l line) queue() *Queue {
 		q.Last = NextTicket(q.Last, 0, 0, joined)
 		q.Claims = append(q.Claims, Entry{Claim: c, Ticket: q.Last, Joined: joined, Granted: granted})
 	}
-	for range max(l.slots, 1) {
+	for i := range max(l.slots, 1) {
 		granted := admissionTime.Add(-l.holdAge)
+		if i < l.longJobs {
+			granted = admissionTime.Add(-30 * time.Minute)
+		}
 		add(l.claim(0), granted.Add(-l.firstWait), granted)
 	}
 	for i := range l.waiters {
@@ -91,6 +95,9 @@ func TestAdmission(t *testing.T) {
 		{title: "a slow queue", line: line{holdAge: 16 * ms, waiters: 66, firstWait: 900 * ms}, left: sec},
 		{title: "a fast semaphore", line: line{slots: 10, holdAge: 150 * ms, waiters: 66}, left: sec, queued: true},
 		{title: "a slow semaphore", line: line{slots: 10, holdAge: 160 * ms, waiters: 66}, left: sec},
+		{title: "15 processes beside long jobs", line: line{slots: 4, longJobs: 3, holdAge: ms, waiters: 15, firstWait: 300 * ms}, left: sec, queued: true},
+		{title: "16 processes beside long jobs", line: line{slots: 4, longJobs: 3, holdAge: ms, waiters: 16, firstWait: 300 * ms}, left: sec},
+		{title: "a small fleet whose newest holder has waited for longer", line: line{slots: 4, holdAge: ms, waiters: 15, firstWait: sec}, left: sec},
 		{title: "a burst after a new grant", line: line{holdAge: ms, waiters: 200}, left: sec},
 		{title: "readers that share a turn", line: line{holdAge: 100 * ms, waiters: 30, areReaders: true}, left: sec, queued: true},
 		{title: "waiters for one result", line: line{holdAge: 100 * ms, waiters: 30, onSeal: SealFail}, left: sec, queued: true},
