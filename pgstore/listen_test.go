@@ -126,6 +126,11 @@ func TestWaiterWithoutNotificationsPacesItsPolls(t *testing.T) {
 func TestWaiterPollsLessOftenForEachTurnAhead(t *testing.T) {
 	const holdAge = 160 * time.Millisecond
 	first := waitlist.NewPacer(defaultPoll).WhileStalled(holdAge)
+	resultWaiter := func() lease.Claim {
+		c := claim(long)
+		c.OnSeal = lease.SealFail
+		return c
+	}
 	for _, tt := range []struct {
 		name  string
 		ahead []lease.Claim
@@ -134,6 +139,7 @@ func TestWaiterPollsLessOftenForEachTurnAhead(t *testing.T) {
 		{"first", nil, first},
 		{"third", []lease.Claim{claim(long), claim(long)}, 3 * first},
 		{"behind readers, who share a turn", []lease.Claim{reader(), reader(), reader()}, first},
+		{"behind waiters for one result", []lease.Claim{resultWaiter(), resultWaiter(), resultWaiter()}, first},
 		{"far back", claims(20), defaultPoll},
 	} {
 		var q lease.Queue
