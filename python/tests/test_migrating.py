@@ -6,6 +6,7 @@ verify/docs/migrating_test.go has the tests for the Go table.
 
 import inspect
 import re
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -271,6 +272,11 @@ def test_outage(restartable_redis, name):
     with redlatch.Client(url) as locks, pytest.raises(redlatch.Unavailable) as outage:
         locks.acquire(name, wait=0)
     assert isinstance(outage.value, redlatch.LockError)
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(redis.TimeoutError):
+        client = redis.Redis(
+            *silent.getsockname(), socket_timeout=0.01, retry=Retry(NoBackoff(), 0)
+        )
+        client.lock(name).acquire(blocking=False)
 
 
 def test_waiters_of_both_libraries_acquire(r, locks, name):

@@ -214,12 +214,13 @@ def test_old_check_in_a_script_leaves_a_failed_run_to_the_operator(
     binary, private_redis_url, tmp_path
 ):
     both = pages.example(PAGE, "job:export", "sh").replace("-h redis-1", f"-u {private_redis_url}")
+    both = both.replace(PRINTED_URL, private_redis_url)
     both = both.replace("--per day --tz UTC", "--slot today")  # the test can span midnight
     check, new = both.split("&&")
     old = f"{check} && ./export.sh | gzip > export.gz"
     (tmp_path / "redlatch").symlink_to(binary)
     path = f"{tmp_path}{os.pathsep}{os.environ['PATH']}"
-    env = {**os.environ, "REDLATCH_URL": private_redis_url, "PATH": path}
+    env = {**os.environ, "PATH": path}
     job, runs = tmp_path / "export.sh", tmp_path / "runs"
 
     def count_runs(lines, outcome):
@@ -231,7 +232,9 @@ def test_old_check_in_a_script_leaves_a_failed_run_to_the_operator(
         return len(runs.read_text().split())
 
     assert count_runs([both, old, both], outcome="kill $PPID") == 1
-    assert count_runs([new, old, both, new], outcome="echo rows") == 1
+    assert (
+        count_runs([new.replace("once", "once -w 1m", 1), old, both, new], outcome="echo rows") == 1
+    )
     assert gzip.decompress((tmp_path / "export.gz").read_bytes()) == b"rows\n"
 
 
