@@ -182,6 +182,20 @@ def test_threads_take_no_connection_from_the_pool(name, redis_url):
     pool.disconnect()
 
 
+def test_old_lock_cannot_expire_during_the_wait_for_the_new_one(name, r, redis_url):
+    url, had_old_lock = f"https://example.com/{name}", []
+    new_name = "crawl/" + redlatch.escape(url)
+    with create_client(redis_url) as locks, ThreadPoolExecutor() as threads:
+        scope = {"redlatch": redlatch, "locks": locks, "r": r, "url": url}
+        scope["crawl"] = lambda url: had_old_lock.append(r.exists(url))
+        with locks.lock(new_name, ttl=LONG):
+            worker = threads.submit(exec, pages.example(PAGE, "crawl("), scope)
+            until(lambda: locks.who(new_name).waiters)
+            assert not r.exists(url)
+        worker.result()
+    assert had_old_lock == [1]
+
+
 def test_old_check_around_once_does_not_repeat_a_job(name, r, redis_url):
     def old():
         if r.set(name, 1, nx=True, ex=LONG):
@@ -311,9 +325,9 @@ def test_both_locks_with_a_namespace(fleet, monkeypatch):
     monkeypatch.setenv("REDLATCH_NAMESPACE", "shop")
     setup = f"{CLIENT}\nurl = 'https://example.com/a'\ncrawl = lambda url: worker.work()"
     printed = pages.example(PAGE, "crawl(").replace("timeout=60", f"timeout={LONG}")
-    old = fleet.version(re.sub(r", locks\.lock\(.*\)", "", printed), setup)
+    old = fleet.version(re.sub(r"locks\.lock\(.*\), ", "", printed), setup)
     both = fleet.version(printed, setup)
-    new = fleet.version(re.sub(r"r\.lock\(.*?\), ", "", printed), setup)
+    new = fleet.version(re.sub(r", r\.lock\(.*?\)", "", printed), setup)
     fleet.deploy(old, both, new, both, old)
     assert fleet.overlaps() == 0
 
