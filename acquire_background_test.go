@@ -122,6 +122,25 @@ func TestJoinOutlastsAShortWait(t *testing.T) {
 	}
 }
 
+// The wait has time left when its join arrives, so only the cancellation keeps the claim out of the queue.
+func TestJoinOfACanceledWaitIsNotQueued(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memstore.New()
+		mustLock(t, locker(t, store, redlatch.Config{}), "x", redlatch.Options{})
+		s := newSlowJoins(store)
+		s.before.Store(int64(100 * ms))
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(50*ms, cancel)
+		l := locker(t, s, redlatch.Config{})
+		_, err := l.Lock(ctx, "x", redlatch.Options{MaxWait: 400 * ms})
+		mustBe(t, err, context.Canceled)
+		mustBe(t, l.Shutdown(t.Context()), nil)
+		if s.cutShort.Load() != 0 || s.queued.Load() != 0 || s.leaves.Load() != 0 {
+			t.Errorf("%d joins were cut short, %d queued and %d withdrawn", s.cutShort.Load(), s.queued.Load(), s.leaves.Load())
+		}
+	})
+}
+
 func TestJoinEndsWithItsCaller(t *testing.T) {
 	for title, tt := range map[string]struct {
 		features func(driver.Store) driver.Store
