@@ -4,6 +4,7 @@ import gzip
 import itertools
 import os
 import re
+import shutil
 import subprocess
 import textwrap
 from concurrent.futures import ThreadPoolExecutor
@@ -229,7 +230,7 @@ def test_old_check_in_a_script_leaves_a_failed_run_to_the_operator(
 ):
     both = pages.example(PAGE, "job:export", "sh").replace("-h redis-1", f"-u {private_redis_url}")
     both = both.replace(PRINTED_URL, private_redis_url)
-    both = both.replace("--per day --tz UTC", "--slot today")  # the test can span midnight
+    both = re.sub("--schedule '.*' --tz UTC", "--slot today", both)  # the test can span 02:00
     check, new = both.split("&&")
     old = f"{check} && ./export.sh | gzip > export.gz"
     (tmp_path / "redlatch").symlink_to(binary)
@@ -250,6 +251,24 @@ def test_old_check_in_a_script_leaves_a_failed_run_to_the_operator(
         count_runs([new.replace("once", "once -w 1m", 1), old, both, new], outcome="echo rows") == 1
     )
     assert gzip.decompress((tmp_path / "export.gz").read_bytes()) == b"rows\n"
+
+
+def test_rollback_forgets_a_scheduled_job(binary, private_redis_url, tmp_path):
+    _, new = pages.example(PAGE, "job:export", "sh").split("&&")
+    [forget] = re.findall("`(redlatch history .*?)`", TEXT)
+    forget = forget.replace("URL", private_redis_url).replace("NAME", "nightly/export")
+    (tmp_path / "redlatch").symlink_to(binary)
+    (tmp_path / "export.sh").symlink_to(shutil.which("true"))
+    env = {**os.environ, "PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}
+
+    def output(line):
+        return subprocess.check_output(line, shell=True, cwd=tmp_path, env=env, text=True)
+
+    list_jobs = f"redlatch history --store {private_redis_url} --json"
+    output(new.replace(PRINTED_URL, private_redis_url))
+    assert "nightly/export" in output(list_jobs)
+    output(forget)
+    assert "nightly/export" not in output(list_jobs)
 
 
 @pytest.mark.proof
