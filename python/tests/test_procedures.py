@@ -606,7 +606,8 @@ def test_recording_a_success_that_was_not_recorded(
     monkeypatch.setenv("PATH", os.path.dirname(binary), prepend=os.pathsep)
     recipes.avoid_hour(0)
     page = (golang.REPOSITORY / "docs/operations/troubleshooting.md").read_text(encoding="utf-8")
-    [record_success] = re.findall(r"^\| `NOT RECORDED`.*`(redlatch once .*)`", page, re.MULTILINE)
+    example = r"^\| `NOT RECORDED`.*`(redlatch once [^`]*)`"
+    [record_success] = re.findall(example, page, re.MULTILINE)
 
     def run_in_python():
         with redlatch.once("report", per="day", tz="UTC"):
