@@ -46,7 +46,12 @@ func (p *Pool) Conn(ctx context.Context) (*sql.Conn, error) {
 // least two round trips, so that time covers the statements of one call.
 const recentLoginFactor = 2
 
-// HasJustLoggedIn reports whether the latest login may have taken much of a current call's time.
+// maxRecentLogin is the duration from which a login never counts as recent. On such a slow server, one
+// conflict uses up the time of a renewal. A refill would let a waiter's renewals cost the holder its lock.
+const maxRecentLogin = 2 * time.Second
+
+// HasJustLoggedIn reports whether the latest login may have taken much of a current call's time. It
+// ignores a login that took maxRecentLogin or longer.
 func (p *Pool) HasJustLoggedIn() bool {
 	return elapsed.Now() < lease.Instant(p.loginRecentUntil.Load())
 }
@@ -100,8 +105,8 @@ func (p *Pool) logIn(ctx context.Context, minTime time.Duration) (*sql.Conn, err
 	p.tasks.Go(func() {
 		start := elapsed.Now()
 		conn, err := p.open(ctx, minTime)
-		if err == nil {
-			took := elapsed.Now().Sub(start)
+		took := elapsed.Now().Sub(start)
+		if err == nil && took < maxRecentLogin {
 			p.loginRecentUntil.Store(int64(elapsed.Now().Add(recentLoginFactor * took)))
 		}
 		p.loggingIn.Store(false)

@@ -267,6 +267,20 @@ func TestLoginIsRecentForTwiceItsDuration(t *testing.T) {
 	})
 }
 
+func TestSlowLoginIsNeverRecent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t, &server{loginTime: maxRecentLogin}, 0)
+		conn, err := p.Conn(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if p.HasJustLoggedIn() {
+			t.Error("the login is recent")
+		}
+	})
+}
+
 func TestRefillLogsInOnlyIfNoConnectionIsIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &server{loginTime: time.Second}
