@@ -69,7 +69,7 @@ func TestDroppedTableIsRecreated(t *testing.T) {
 // version, use `go run ./verify/cmd/proof -only newest`.
 func TestStatementsAreForPostgreSQL10(t *testing.T) {
 	comment, later := regexp.MustCompile(`--.*`), regexp.MustCompile(`(?i)\bMATERIALIZED\b|\bstarts_with\b`)
-	s := statementsFor(tableName, true)
+	s := statementsFor(tableName, advisoryPrivileges{mayWait: true, mayTry: true})
 	for _, statement := range []string{Schema, s.join, s.leave, s.pass, s.read.one, s.read.many, s.lock, s.write.one, s.write.many, s.create, s.sweep, s.names, guardSQL, locateSQL, elsewhereSQL} {
 		if word := later.FindString(comment.ReplaceAllString(statement, "")); word != "" {
 			t.Errorf("PostgreSQL 10 does not support %s:\n%s", word, statement)

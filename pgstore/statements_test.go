@@ -10,7 +10,7 @@ func TestUpdatesDoNotScanTheTable(t *testing.T) {
 	address := newSchema(t)
 	execute(t, address, Schema+"INSERT INTO redlatch_locks SELECT i, 1, 1, 1, '', '' FROM generate_series(1, 2000) AS i; ANALYZE redlatch_locks")
 	pool := newPool(t, address)
-	s := statementsFor(tableName, true)
+	s := statementsFor(tableName, advisoryPrivileges{mayWait: true, mayTry: true})
 	for statement, args := range map[string][]any{
 		s.read.many: {"[]"}, s.write.many: {"[]", "[]"}, s.writeUnguarded.many: {"[]", "[]"}, s.joinAll: {"[]", 0}, s.leaveAll: {"[]"},
 		s.pass: {"1", "{", 0, ""}, s.read.one: {"1"}, s.write.one: {"1", 1, "1", 1, 1, 1, "", "", "[]"},

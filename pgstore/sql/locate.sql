@@ -1,8 +1,9 @@
 -- Returns the schema and comment of the first lock table on the search path (empty if there is
 -- none), whether row-level security hides all of its rows, whether the path has a usable schema,
--- whether the role may use advisory locks, and the process ID.
+-- whether the role may wait for advisory locks and may try them, and the process ID.
 SELECT coalesce(t.schema, ''), coalesce(t.comment, ''), coalesce(t.hidden, false), current_schema() IS NOT NULL,
-    has_function_privilege('pg_catalog.pg_advisory_xact_lock(bigint)', 'EXECUTE'), pg_backend_pid(), {server}
+    has_function_privilege('pg_catalog.pg_advisory_xact_lock(bigint)', 'EXECUTE'),
+    has_function_privilege('pg_catalog.pg_try_advisory_xact_lock(bigint)', 'EXECUTE'), pg_backend_pid(), {server}
 FROM (SELECT) AS always LEFT JOIN (
     SELECT n.nspname::text AS schema, obj_description(c.oid, 'pg_class') AS comment,
         row_security_active(c.oid) AND NOT EXISTS (
