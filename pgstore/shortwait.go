@@ -3,23 +3,22 @@ package pgstore
 import (
 	"context"
 	"errors"
-	"time"
 
-	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
 // Admission cannot see the joins that queue for the row lock. In a crowd, that queue grows until short
-// waits end in it, and the lock is idle. Only one update for short waits may therefore queue for a row.
-// The others start again with conditional writes, so that admission can refuse them. See decisions/0048.
+// waits end in it, and the lock is idle. An update for short waits therefore avoids queuing behind
+// another one. It starts again with conditional writes, so that admission can refuse its joins. See
+// decisions/0048.
 
 const (
-	// shortWait is the time below which a join cannot afford to queue for the row behind a crowd.
-	shortWait = 500 * time.Millisecond
+	// readsPerShortWait is the number of reads below which a wait cannot afford to queue behind a crowd.
+	readsPerShortWait = 40
 
-	// restartPauseDivisor limits the pause before an update starts again to a part of its time so far.
-	// The pauses keep a row that stays locked from causing a busy loop.
-	restartPauseDivisor = 4
+	// maxRestarts is how often an update starts again before it queues like any other. The limit keeps a
+	// row that stays locked from causing a busy loop.
+	maxRestarts = 2
 )
 
 var errShortWaitIsQueued = errors.New("another short wait is queued for the row")
@@ -30,13 +29,17 @@ func hasShortWait(c *lease.Claim) bool {
 	if c.Patience == nil {
 		return false
 	}
-	left, _ := c.Patience()
-	return left < shortWait
+	left, readTime := c.Patience()
+	return left < readsPerShortWait*readTime
 }
 
-// hasOnlyShortWaits reports whether every operation is a join whose requester will give up soon.
-func (d draft) hasOnlyShortWaits() bool {
-	return d.record != nil && d.shortWaits == len(d.results) && !d.holds()
+// mayRestart reports whether the update starts again if another short wait is queued for the row.
+func (u *rowUpdate) mayRestart() bool {
+	if u.restarts == maxRestarts || u.table.lockForShortWaits == "" || u.draft.record == nil {
+		return false
+	}
+	hasOnlyShortWaits := u.draft.shortWaits == len(u.ops)
+	return hasOnlyShortWaits && !u.draft.holds()
 }
 
 // lockForShortWaits is a rowReader that locks the row unless another short wait is queued for it.
@@ -48,17 +51,4 @@ func (t target) lockForShortWaits(ctx context.Context, q querier) (row, error) {
 		err = errShortWaitIsQueued
 	}
 	return locked, err
-}
-
-// restartShortWaits repeats update for as long as it fails with errShortWaitIsQueued. update must fail
-// once ctx has ended.
-func restartShortWaits(ctx context.Context, update func() error) error {
-	start := elapsed.Now()
-	for {
-		err := update()
-		if !errors.Is(err, errShortWaitIsQueued) {
-			return err
-		}
-		elapsed.Pause(ctx, elapsed.Now().Sub(start)/restartPauseDivisor)
-	}
 }

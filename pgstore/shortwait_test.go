@@ -3,98 +3,86 @@ package pgstore
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
-// contenders is small enough for admission to queue every claim, however old the hold is.
-const contenders = 3
+const (
+	// patience lets admission queue every claim, however old the hold is.
+	patience = time.Minute
 
-// A blockedCrowd is a number of processes that join the lock "n" while its row is locked.
-type blockedCrowd struct {
-	blockedRow
+	fastRead = patience / readsPerShortWait
+	slowRead = fastRead + time.Millisecond
 
-	checks [contenders]atomic.Int64 // how often each claim was asked for its Patience
-	joins  sync.WaitGroup
-}
+	attemptsWithRestarts = (1 + maxRestarts) * optimisticAttempts
+)
 
-// startBlockedCrowd starts the joins. Each claim always has the given time left.
-func startBlockedCrowd(t *testing.T, address string, left time.Duration) *blockedCrowd {
+// attemptsBeforeQueuing makes three processes join a lock whose row is locked. It returns the sorted
+// numbers of attempts that they make before they all queue for the row.
+func attemptsBeforeQueuing(t *testing.T, address string, readTime time.Duration) (attempts []int) {
+	const checksPerAttempt = 2 // by hasShortWait and by admission
 	address = with(address, "application_name="+lease.NewID())
-	acquire(t, newStore(t, address, Options{}), "n")
-	var stores []*Store
-	for range contenders {
-		s := newStore(t, address, Options{SingleConnection: true})
+	h := acquire(t, newStore(t, address, Options{}), "n")
+	var stores [3]*Store
+	for i := range stores {
+		stores[i] = newStore(t, address, Options{SingleConnection: true})
 		refused := claim(long)
 		refused.NoWait = true
-		join(t, s, "n", refused, lease.Busy) // so that the next join does not expect a free lock
-		stores = append(stores, s)
+		join(t, stores[i], h.name, refused, lease.Busy) // so that the next join does not expect a free lock
 	}
-	crowd := new(blockedCrowd)
-	t.Cleanup(crowd.joins.Wait)
-	crowd.blockedRow = blockRow(t, address)
+
+	var joins sync.WaitGroup
+	t.Cleanup(joins.Wait)
+	row := blockRow(t, address)
+	var checks [len(stores)]atomic.Int64
 	for i, s := range stores {
 		c := claim(long)
 		c.Patience = func() (time.Duration, time.Duration) {
-			crowd.checks[i].Add(1)
-			return left, 0
+			checks[i].Add(1)
+			return patience, readTime
 		}
-		crowd.joins.Go(func() {
-			if st, err := s.Join(t.Context(), "n", c); err != nil || st.State != lease.Waiting {
+		joins.Go(func() {
+			if st, err := s.Join(t.Context(), h.name, c); err != nil || st.State != lease.Waiting {
 				t.Errorf("a waiter got %v, %v", st.State, err)
 			}
 		})
 	}
-	return crowd
-}
-
-// repeating returns the number of joins that have made more attempts than precede a wait for the row.
-func (c *blockedCrowd) repeating() (n int) {
-	const checksPerAttempt = 2
-	for i := range c.checks {
-		if c.checks[i].Load() > checksPerAttempt*optimisticAttempts {
-			n++
-		}
+	row.awaitBlocked(t, len(stores))
+	for i := range checks {
+		attempts = append(attempts, int(checks[i].Load())/checksPerAttempt)
 	}
-	return n
+	row.commit(t)
+	joins.Wait()
+	slices.Sort(attempts)
+	return attempts
 }
 
-func (c *blockedCrowd) finish(t *testing.T) {
-	c.commit(t)
-	c.joins.Wait()
-}
-
-func TestOnlyOneShortWaitQueuesForTheRow(t *testing.T) {
+func TestShortWaitRestartsBeforeItQueuesBehindAnother(t *testing.T) {
 	t.Parallel()
-	crowd := startBlockedCrowd(t, newSchema(t), shortWait-time.Millisecond)
-	servertest.Eventually(t, servertest.Patience, "the other joins to start again", func() bool {
-		if blocked := count(t, crowd.pool, countBlockedSQL); blocked > 1 {
-			t.Fatalf("%d joins are queued for the row", blocked)
-		}
-		return crowd.repeating() == contenders-1
-	})
-	crowd.awaitBlocked(t, 1)
-	crowd.finish(t)
+	attempts := attemptsBeforeQueuing(t, newSchema(t), slowRead)
+	if want := []int{optimisticAttempts, attemptsWithRestarts, attemptsWithRestarts}; !slices.Equal(attempts, want) {
+		t.Errorf("the joins made %v attempts, want %v", attempts, want)
+	}
 }
 
-func TestLongWaitsQueueForTheRow(t *testing.T) {
+func TestLongWaitDoesNotRestart(t *testing.T) {
 	t.Parallel()
-	crowd := startBlockedCrowd(t, newSchema(t), shortWait)
-	crowd.awaitBlocked(t, contenders)
-	crowd.finish(t)
+	if attempts := attemptsBeforeQueuing(t, newSchema(t), fastRead); slices.Max(attempts) != optimisticAttempts {
+		t.Errorf("the joins made %v attempts, want %d each", attempts, optimisticAttempts)
+	}
 }
 
-func TestShortWaitsQueueForTheRowWithoutPrivilegeToTryAdvisoryLocks(t *testing.T) {
+func TestShortWaitQueuesWithoutPrivilegeToTryAdvisoryLocks(t *testing.T) {
 	t.Parallel()
 	address, role := newDatabase(t), fmt.Sprint("no_try_", rand.Uint64())
 	execute(t, address, Schema+`; CREATE ROLE `+role+` LOGIN; GRANT ALL ON redlatch_locks TO `+role+`;
 		REVOKE EXECUTE ON FUNCTION pg_try_advisory_xact_lock(bigint) FROM PUBLIC`)
-	crowd := startBlockedCrowd(t, with(address, "user="+role), shortWait-time.Millisecond)
-	crowd.awaitBlocked(t, contenders)
-	crowd.finish(t)
+	if attempts := attemptsBeforeQueuing(t, with(address, "user="+role), slowRead); slices.Max(attempts) != optimisticAttempts {
+		t.Errorf("the joins made %v attempts, want %d each", attempts, optimisticAttempts)
+	}
 }
