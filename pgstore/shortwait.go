@@ -42,9 +42,9 @@ func (u *rowUpdate) mayRestart() bool {
 	return hasOnlyShortWaits && !u.draft.holds()
 }
 
-// lockForShortWaits is a rowReader that locks the row unless another short wait is queued for it.
-func (t target) lockForShortWaits(ctx context.Context, q querier) (row, error) {
-	shortWaitsPlace := t.rowQueue() ^ 1
+// lockUnlessQueued is a rowReader that locks the row unless another short wait is queued for it.
+func (t target) lockUnlessQueued(ctx context.Context, q querier) (row, error) {
+	shortWaitsPlace := t.rowQueue() ^ 1 // differs from both keys of lockArgs
 	args := append(t.lockArgs(false), shortWaitsPlace)
 	locked, err := readWith(t.table.lockForShortWaits, args...)(ctx, q)
 	if errors.Is(err, errNoRow) {
