@@ -4,5 +4,5 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/redlatch/redlatch v0.0.0-20270104183703-8725dd4bc223
+	github.com/redlatch/redlatch v0.0.0-20270105042103-582f0b708eba
 )
