@@ -50,7 +50,7 @@ RENEWED = {
     "acquire": lambda ttl: redlatch.acquire("x", ttl=ttl).release(),
     "lock_all": lambda ttl: enter(redlatch.lock_all(["x", "y"], ttl=ttl)),
     "once": lambda ttl: enter(redlatch.once("x", every=60, ttl=ttl)),
-    "elect": lambda ttl: redlatch.elect("x", lambda held: None, ttl=ttl),
+    "elect": lambda ttl: redlatch.elect("x", lambda held: None, ttl=ttl, on_lost="kill"),
     "elect_async": lambda ttl: asyncio.run(redlatch.elect_async("x", nothing, ttl=ttl)),
     "mutex": lambda ttl: enter(redlatch.mutex("x", ttl=ttl)),
     "fill": lambda ttl: redlatch.fill("x", str, keep=60, ttl=ttl),
