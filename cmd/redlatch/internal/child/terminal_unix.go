@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // terminal is the controlling terminal, nil if there is none.
@@ -45,10 +46,7 @@ func (t *terminal) setLent(lent bool) {
 func (t *terminal) isLent() bool { return t != nil && t.lent }
 
 // IsTerminal reports whether a descriptor is a terminal.
-func IsTerminal(fd int) bool {
-	_, err := unix.IoctlGetWinsize(fd, unix.TIOCGWINSZ)
-	return err == nil
-}
+func IsTerminal(fd int) bool { return term.IsTerminal(fd) }
 
 func (t *terminal) foregroundGroup() (int, error) { return unix.IoctlGetInt(t.fd, unix.TIOCGPGRP) }
 
