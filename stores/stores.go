@@ -29,6 +29,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/localdir"
 	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/storeurl"
 )
@@ -68,7 +69,8 @@ type Store struct {
 }
 
 // Open opens the store that url names. The URL env:NAME stands for the contents of that environment
-// variable. Several Redis URLs separated by spaces form a Redlock quorum.
+// variable. Several Redis URLs separated by spaces form a Redlock quorum. The URL file: selects
+// this user's default directory.
 //
 // Open succeeds while the servers are unavailable, and the Store connects when it needs to. Only an
 // etcd URL with a user makes Open wait, for up to five seconds, to log in. The context applies to
@@ -103,6 +105,10 @@ func Open(ctx context.Context, url string, o Options) (*Store, error) {
 }
 
 func openBuiltIn(ctx context.Context, url string, o Options) (*Store, error) {
+	url, err := localdir.Resolve(url)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", redlatch.ErrUnavailable, err)
+	}
 	u, err := storeurl.Parse(url)
 	if err != nil {
 		return nil, opener.InvalidURL(err)

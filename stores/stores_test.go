@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/localdir"
 	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/stores"
 )
@@ -40,6 +41,21 @@ func TestOpenReadsTheEnvironment(t *testing.T) {
 	defer store.Close()
 	if _, ok := store.Store.(*memstore.Store); !ok || store.String() != "mem:" || store.TTL() != redlatch.DefaultTTL {
 		t.Errorf("opened %T as %v with TTL %v", store.Store, store, store.TTL())
+	}
+}
+
+func TestBareFileURLOpensTheDefaultDirectory(t *testing.T) {
+	dir, err := localdir.Path()
+	if err != nil {
+		t.Fatal(err)
+	}
+	store, err := stores.Open(t.Context(), "file:", stores.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	if got, want := store.String(), "file:"+dir; got != want {
+		t.Errorf("store = %q, want %q", got, want)
 	}
 }
 

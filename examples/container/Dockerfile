@@ -19,8 +19,6 @@ FROM python:3.13-slim
 COPY --from=build /opt/venv /opt/venv
 COPY examples/container /app
 ENV PATH=/opt/venv/bin:$PATH
-# This file sets require = "distributed", so a container without REDLATCH_URL fails.
-ENV REDLATCH_CONFIG=/app/redlatch.toml
 USER 10001:10001
 # In this form, no shell stands between the stop signal and Python.
 CMD ["python3", "/app/service.py"]

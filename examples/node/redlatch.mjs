@@ -48,8 +48,7 @@ export async function connect(hello = {}) {
   }
 
   const close = () => agent.stdin.end();
-  const session = await call("hello", { protocol: 1, pid: process.pid, program: "node", ...hello })
+  await call("hello", { protocol: 1, pid: process.pid, program: "node", ...hello })
     .catch((error) => { close(); throw error; });
-  if (session.unconfigured) console.warn("no store is configured, so locks apply to this host only");
   return { call, withLock, close };
 }

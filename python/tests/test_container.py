@@ -154,5 +154,4 @@ def test_image(tmp_path):
     assert shell("redlatch run x -- echo ran").stdout == "ran\n"
     assert_stops_cleanly(final.command_line(settings))
 
-    for local in {}, {"REDLATCH_URL": "mem:"}:
-        assert "requires a distributed store" in run(local).stderr
+    assert "no store is configured" in run({}).stderr

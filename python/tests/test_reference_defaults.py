@@ -253,15 +253,13 @@ def elect_on_lost():
 
 
 @probe("Client", "url")
-def url(monkeypatch, tmp_path):
+def url(monkeypatch):
     with redlatch.Client() as client, client.lock("x"):
         assert stored_lock("x")["state"] == "held"
     monkeypatch.delenv("REDLATCH_URL")
-    for variable in "HOME", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "TMPDIR":
-        monkeypatch.setenv(variable, str(tmp_path))
-    with redlatch.Client() as client, pytest.warns(redlatch.LocalStoreWarning):
+    with redlatch.Client() as client, pytest.raises(redlatch.LockError, match="no store"):
         client.who("x")
-    return "`REDLATCH_URL`, or else local files"
+    return "`REDLATCH_URL`"
 
 
 @probe("Client", "namespace")

@@ -14,7 +14,7 @@ TOPICS = {
     "Clients": "configure Client close Event",
     "Inspection": "who Status Holder",
     "Exceptions and warnings": (
-        "LockError LockHeld LockLost Unavailable AlreadyDone AttemptsSpent Paused LocalStoreWarning"
+        "LockError LockHeld LockLost Unavailable AlreadyDone AttemptsSpent Paused"
     ),
     "Types and constants": "Lock LockAll Once Cached FENCE_SCHEMA MYSQL_FENCE_SCHEMA",
 }

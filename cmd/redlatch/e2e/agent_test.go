@@ -284,18 +284,6 @@ func TestAgentHidesPasswords(t *testing.T) {
 	}
 }
 
-func TestAgentReportsThatNoStoreIsConfigured(t *testing.T) {
-	t.Parallel()
-	cmd := exec.Command(binary, "agent")
-	cmd.Env = environ()
-	cmd.Stdin = strings.NewReader(`{"id":1,"op":"hello","protocol":1}` + "\n")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Error(err)
-	}
-	wantContains(t, string(out), `"unconfigured":true`, `"store":"file:`)
-}
-
 func TestAgentNodeClient(t *testing.T) {
 	t.Parallel()
 	cmd := exec.Command("node", "../../../examples/node/test.mjs")

@@ -647,16 +647,11 @@ func TestDoctorOfFiles(t *testing.T) {
 
 func TestDoctorWithoutAStore(t *testing.T) {
 	t.Parallel()
-	if got := waitForCheck(t, "", "store", "warn"); !strings.Contains(got.fix, urlVariable) {
-		t.Errorf("output = %+v", got)
-	}
-	start(t, "", "doctor", "--strict").want(codeWarnings)
 	wantContains(t, start(t, "", "doctor", "--acl").want(0).out.String(), "ACL SETUSER redlatch reset on >PASSWORD ~lock:* resetchannels &lock:* +eval ")
 	required := filepath.Join(t.TempDir(), "config.toml")
 	if err := os.WriteFile(required, []byte("require = \"distributed\"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	start(t, "", "--config", required, "doctor").want(codeConfig)
 	start(t, "file:"+t.TempDir(), "--config", required, "doctor").want(codeConfig)
 }
 

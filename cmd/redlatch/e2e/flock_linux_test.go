@@ -53,20 +53,3 @@ func TestFlockMatchesUtilLinux(t *testing.T) {
 		})
 	}
 }
-
-// Unlike flock(1), local files do not exclude other users. cron would mail a warning for every run.
-func TestFlockWarnsOfLocalFilesOnlyOnATerminal(t *testing.T) {
-	t.Parallel()
-	_, printed, _ := atTerminal(t, "", `unset REDLATCH_URL; cd `+t.TempDir()+`
-		"$REDLATCH" flock job true 2>log; cat log
-		"$REDLATCH" flock --store "file:$PWD/locks" job true
-		echo unconfigured:
-		"$REDLATCH" flock job true >/dev/null </dev/null
-		echo "exit $?"`)
-	waitForOutput(t, printed, "exit 0")
-	quiet, warned, _ := strings.Cut(printed.String(), "unconfigured:")
-	if quiet != "" {
-		t.Errorf("with a store, or without a terminal: output = %q", quiet)
-	}
-	wantContains(t, warned, "no store configured", "locks apply to this user")
-}

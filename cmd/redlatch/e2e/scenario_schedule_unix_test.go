@@ -140,9 +140,6 @@ func (s scheduledJob) start(language, now string, waits bool) *scenarioJob {
 	if language == "python" {
 		env = append(env, "REDLATCH_CONFIG="+fileWith(s.t, "[defaults]\non_unavailable = \"wait\"\n"))
 	}
-	if s.store == "" {
-		env = append(env[1:], withoutStore()...)
-	}
 	cmd.Env = environ(append(env, "TZ="+cmp.Or(s.hostZone, "UTC"))...)
 	orders, err := cmd.StdinPipe()
 	if err != nil {

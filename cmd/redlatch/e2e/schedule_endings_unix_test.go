@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"crypto/rand"
 	"os"
 	"slices"
 	"testing"
@@ -53,11 +52,6 @@ var scheduledEndings = map[string]scheduledEnding{
 	"off schedule and running": {
 		prepare: runningElsewhere, now: sixHoursLate, nonblock: true, output: "held",
 		messages: []string{"off schedule", "nothing was run"},
-	},
-	"no store": {
-		prepare: func(s *scheduledJob) { s.store = "" }, now: firstNight, order: "ok", output: "started",
-		messages: []string{"no store", "REDLATCH_URL"},
-		skips:    []string{"go"}, // it has no default store
 	},
 	"no zone": {
 		prepare: func(s *scheduledJob) { s.zone, s.hostZone = "", "Asia/Tokyo" }, now: "2025-06-01T02:00:00Z", order: "ok", output: "started",
@@ -140,7 +134,7 @@ func TestNoEnvHidesThePeriodOfAnEnclosingJob(t *testing.T) {
 	wantContains(t, p.out.String(), "unset")
 }
 
-func TestQuietHidesLateStartButNotMissingStore(t *testing.T) {
+func TestQuietHidesLateStart(t *testing.T) {
 	t.Parallel()
 	env := environ(urlVariable + "=file:" + t.TempDir())
 	for range 2 { // the second start runs nothing
@@ -148,14 +142,6 @@ func TestQuietHidesLateStartButNotMissingStore(t *testing.T) {
 			t.Errorf("stderr %q, want none", p.err.String())
 		}
 	}
-	unconfigured := environ(withoutStore()...)
-	wantContains(t, nightlyOnce(t, unconfigured, firstNight, "-q", "x", "true").want(0).err.String(), "no store configured")
-}
-
-// withoutStore returns the variables of a job that uses the default store. The whole machine shares
-// that store, so the job has its own namespace and leaves no history.
-func withoutStore() []string {
-	return []string{"REDLATCH_NAMESPACE=" + rand.Text(), "REDLATCH_HISTORY=false"}
 }
 
 // refusingRelay returns the address of a Redis server that is down.

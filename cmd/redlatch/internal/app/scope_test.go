@@ -3,16 +3,16 @@ package app
 import (
 	"testing"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/internal/localdir"
 )
 
-// Without --store, a suggested command would act on the store of the reader's REDLATCH_URL.
-func TestScopeNamesTheDefaultStore(t *testing.T) {
-	dir, err := config.LocalDir()
+// The reader of a suggested command may be another user, whose default directory differs.
+func TestScopeNamesTheDefaultDirectory(t *testing.T) {
+	dir, err := localdir.Path()
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := App{Settings: new(config.Settings)}
+	a := App{StoreFlag: localdir.URL}
 	if got, want := a.Scope().Store, "file:"+dir; got != want {
 		t.Errorf("store = %q, want %q", got, want)
 	}

@@ -33,8 +33,8 @@ redlatch who nightly                       # show the holder and the waiters
 redlatch ls                                # list all locks
 token=$(redlatch acquire deploy) || exit   # acquire a lock in a script
 redlatch help run                          # show a command's help`,
-		Long: `Run a command under a named lock, so that only one copy runs at a time. Locks
-are local files until you name a server, as in REDLATCH_URL=redis://host.` + help.PlatformText,
+		Long: `Run a command under a named lock, so that only one copy runs at a time. First
+set REDLATCH_URL to a store: redis://HOST, or file: for a single host.` + help.PlatformText,
 		Annotations:       map[string]string{help.ExitCodesKey: help.AllCodes},
 		SilenceErrors:     true,
 		SilenceUsage:      true,

@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/localdir"
 	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -85,7 +86,7 @@ line of JSON).`,
 	}
 	init := &cobra.Command{
 		Use: "init", Short: "write a starter file", Example: "redlatch config init --store redis://redis-1\nredlatch config init --config /etc/redlatch/config.toml", Args: flags.NoArgs,
-		Long:        "Write the user's file, or the --config file, with the URL from --store.\nWithout --store, locks stay in files on this host.\n\nAn existing file is not overwritten.",
+		Long:        "Write the user's file, or the --config file, with the URL from --store.\nWithout --store, the file selects no store.\n\nAn existing file is not overwritten.",
 		Annotations: map[string]string{help.CommonKey: "store config", help.ExitCodesKey: "  0  success\n 64  invalid flag\n 78  the file exists or cannot be written", app.NoConfigKey: "creates the configuration"},
 		RunE:        func(*cobra.Command, []string) error { return initConfig(a) },
 	}
@@ -161,6 +162,9 @@ const notAURL = "(not a store's URL)"
 
 // redacted removes the passwords from one or more store URLs.
 func redacted(raw string) string {
+	if raw == localdir.URL {
+		return raw
+	}
 	all := storeurl.Split(raw)
 	for i, one := range all {
 		if one == "" || strings.HasPrefix(one, "env:") {
@@ -208,37 +212,15 @@ const starterConfig = `# redlatch configuration. Run redlatch config --help for 
 # ttl = "30s"
 `
 
-// starterStoreLine returns the store setting for a new file. If no store is configured, it selects
-// the local directory that is already in use.
+// starterStoreLine returns the store setting for a new file. Without --store, it is a comment.
 func starterStoreLine(a *app.App) (string, error) {
-	const example = `# store = "redis://redis-1:6379/0?password_file=/etc/redlatch/pw"`
-	if a.StoreFlagSet {
-		if shown := redacted(a.StoreFlag); a.StoreFlag == "" || shown == notAURL {
-			return "", exit.Usagef("--store is not a valid store URL; see redlatch help store")
-		}
-		return fmt.Sprintf("store = %q", a.StoreFlag), nil
+	if !a.StoreFlagSet {
+		return `# store = "redis://redis-1:6379/0?password_file=/etc/redlatch/pw"`, nil
 	}
-	if storeConfigured(a) {
-		return example, nil
+	if a.StoreFlag == "" || redacted(a.StoreFlag) == notAURL {
+		return "", exit.Usagef("--store is not a valid store URL; see redlatch help store")
 	}
-	if dir, err := config.LocalDir(); err == nil && os.Getenv(config.EnvURL) == "" {
-		a.Infof("locks are stored in %s and apply to this user on this host only; change store to lock across hosts", dir)
-		return example + fmt.Sprintf("\nstore = %q  # for this user, on this host only", "file:"+dir), nil
-	}
-	return example, nil
-}
-
-// storeConfigured reports whether the environment or a file sets the store. It ignores the --config
-// file, which is about to be created.
-func storeConfigured(a *app.App) bool {
-	o := a.ConfigOptions()
-	o.File = ""
-	s, err := config.Load(o)
-	if err != nil {
-		return false // the next command reports the error
-	}
-	_, ok := s.Lookup(config.KeyStore, "")
-	return ok
+	return fmt.Sprintf("store = %q", a.StoreFlag), nil
 }
 
 func initConfig(a *app.App) error {

@@ -46,13 +46,14 @@ var Topics = []Topic{
                                                store
   ` + fileURL + `                                  an absolute directory on this
                                                host
+  file:                                        this user's default directory on
+                                               this host
   mem:                                         this process only, to try
                                                redlatch run
 
 The store comes from --store, REDLATCH_URL or the configuration
 (redlatch config --help), in that order. --store env:NAME reads the URL from the
-variable NAME. Without a store, redlatch warns and uses this user's files on
-this host.
+variable NAME. There is no default store.
 
 A command that redlatch suggests names the store, without its password. Commands
 for operators, such as who and resume, take the password from REDLATCH_URL or

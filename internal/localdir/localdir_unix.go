@@ -1,6 +1,6 @@
 //go:build unix
 
-package config
+package localdir
 
 import (
 	"errors"
@@ -11,10 +11,10 @@ import (
 	"syscall"
 )
 
-// LocalDir returns the default lock directory, creating it if necessary. It prefers
+// Path returns the default lock directory, creating it if necessary. It prefers
 // /run/lock/redlatch for root and a private directory in /var/tmp for other users. It ignores
 // TMPDIR and XDG_RUNTIME_DIR so that cron, shells and services share the same locks.
-func LocalDir() (string, error) {
+func Path() (string, error) {
 	own := "redlatch-" + strconv.Itoa(os.Geteuid())
 	dirs := []string{"/var/tmp/" + own, "/tmp/" + own}
 	if os.Geteuid() == 0 {

@@ -1,6 +1,6 @@
 //go:build unix
 
-package config
+package localdir
 
 import (
 	"os"
@@ -9,7 +9,7 @@ import (
 )
 
 // A user who can remove lock files can cause a second holder.
-func TestUnsafeLocalDirIsRejected(t *testing.T) {
+func TestUnsafeDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
 	for what, create := range map[string]func(dir string) error{
 		"world-writable": func(dir string) error {
