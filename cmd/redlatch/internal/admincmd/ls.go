@@ -80,10 +80,18 @@ converted redis-py locks, add ?prefix= to the store URL.`,
 			for _, warning := range warnings {
 				a.Warnf("%s", warning)
 			}
-			o.Prefix, o.Glob = flock.Prefix(strings.Join(args, "")), true
-			if err := checkLS(a, &o); err != nil {
+			if err := o.validate(a.JSON); err != nil {
 				return err
 			}
+			if a.JSON {
+				o.format = formatJSON
+			}
+			a.JSON = o.format == formatJSON // errors are printed as JSON too
+			o.Prefix = flock.Prefix(strings.Join(args, ""))
+			o.Glob = true
+			o.Order = sortOrders[o.sort]
+			o.SlowStart = a.Scan
+			o.NamesOnly = o.format == formatName
 			a.CreatesNoDirectory = true
 			return a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 				return ls(a, ctx, locks, store, &o)
@@ -104,28 +112,24 @@ converted redis-py locks, add ?prefix= to the store URL.`,
 	return cmd
 }
 
-// checkLS validates the flags and completes o.
-func checkLS(a *app.App, o *lsOptions) error {
+// validate checks the flags. hasJSONFlag reports whether --json was passed.
+func (o *lsOptions) validate(hasJSONFlag bool) error {
 	for _, state := range o.States {
 		if !slices.Contains(inventory.States, state) {
 			return exit.Usagef("--state %s: must be one of %s", view.Quote(state), strings.Join(inventory.States, ", "))
 		}
 	}
 	formats := []string{formatTable, formatWide, formatName, formatJSON, formatNDJSON}
-	order, ok := sortOrders[o.sort]
+	_, isSortField := sortOrders[o.sort]
 	switch {
-	case !ok:
+	case !isSortField:
 		return exit.Usagef("--sort %s: must be name, age or wait", view.Quote(o.sort))
 	case !slices.Contains(formats, o.format):
 		return exit.Usagef("--output %s: must be one of %s", view.Quote(o.format), strings.Join(formats, ", "))
-	case a.JSON && o.format != formatTable && o.format != formatJSON:
+	case hasJSONFlag && o.format != formatTable && o.format != formatJSON:
 		return exit.Usagef("--json and --output %s are mutually exclusive", o.format)
 	case o.Limit < 1:
 		return exit.Usagef("--limit %d is not positive", o.Limit)
-	}
-	o.Order, o.SlowStart, o.NamesOnly = order, a.Scan, o.format == formatName && !a.JSON
-	if o.format == formatJSON {
-		a.JSON = true
 	}
 	return nil
 }
@@ -140,55 +144,90 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 		return err
 	}
 	pauses := a.ReadPauses(ctx, jobstate.Of(locks))
-	effects := a.ReadEffects(ctx, jobstate.Of(locks), pauses, o.jobsShown(found.Locks, pauses))
-	lockJSON := func(l inventory.Lock) view.Lock {
-		doc := view.NewLock(l.Name, store, &l.Queue)
-		doc.Pause = view.NewPause(effects[jobName(l)].Pause)
-		return doc
+	l := &lockList{
+		Result:  found,
+		store:   store,
+		pauses:  o.selectPauses(pauses),
+		effects: a.ReadEffects(ctx, jobstate.Of(locks), pauses, o.jobsShown(found.Locks, pauses)),
 	}
-	switch {
-	case a.JSON:
-		doc := listJSON{
-			Schema: "redlatch.locks/v1", Locks: []view.Lock{}, More: found.More, Partial: len(found.Unread) > 0, Unread: []string{},
-			Pauses: view.NewPauses(o.selectPauses(pauses)), Store: store, ObservedAt: view.Time{Time: time.Now()},
-		}
-		for _, l := range found.Locks {
-			doc.Locks = append(doc.Locks, lockJSON(l))
-		}
-		for _, err := range found.Unread {
-			doc.Unread = append(doc.Unread, unreadText(err))
-		}
-		a.PrintJSON(a.Stdout, doc)
+	switch o.format {
+	case formatJSON:
+		a.PrintJSON(a.Stdout, l.document()) // it also reports what is missing
 		return nil
-	case o.format == formatNDJSON:
-		for _, l := range found.Locks {
-			a.PrintJSON(a.Stdout, lockJSON(l))
+	case formatNDJSON:
+		for _, lock := range l.Locks {
+			a.PrintJSON(a.Stdout, l.lockJSON(lock))
 		}
-	case o.format == formatName:
-		for _, l := range found.Locks {
-			fmt.Fprintln(a.Stdout, lease.Printable(l.Name))
-		}
-	case len(found.Locks) == 0:
-		printPauses(a, "", o.selectPauses(pauses), effects)
-		a.Summaryf("%s on %s", o.emptyText(len(found.Unread) > 0), store)
-		if a.IsRedis && !a.Scan {
-			a.Summaryf("locks taken by other libraries are not listed; use --scan to find them")
-		}
-		if _, hasKeyFormat := a.StoreURL.Keys(); a.IsRedis && !hasKeyFormat {
-			a.Summaryf("to list converted redis-py locks, add ?prefix= to the store URL")
+	case formatName:
+		for _, lock := range l.Locks {
+			fmt.Fprintln(a.Stdout, lease.Printable(lock.Name))
 		}
 	default:
-		printTable(a, found.Locks, effects, o.format == formatWide, locks)
-		printPauses(a, "\n", o.selectPauses(pauses), effects)
-		a.Summaryf("%s   %s   read in %s", totals(found.Locks, locks), store, duration.Format(time.Since(began)))
+		if len(l.Locks) == 0 {
+			l.printEmpty(a, o)
+			break
+		}
+		printTable(a, l.Locks, l.effects, o.format == formatWide, locks)
+		printPauses(a, "\n", l.pauses, l.effects)
+		a.Summaryf("%s   %s   read in %s", totals(l.Locks, locks), store, duration.Format(time.Since(began)))
 	}
-	if found.More {
+	l.reportMissing(a)
+	return nil
+}
+
+// A lockList is what ls has read from a store.
+type lockList struct {
+	inventory.Result
+
+	store   string
+	pauses  jobstate.Pauses // those to list
+	effects map[string]jobstate.Effect
+}
+
+func (l *lockList) lockJSON(lock inventory.Lock) view.Lock {
+	doc := view.NewLock(lock.Name, l.store, &lock.Queue)
+	doc.Pause = view.NewPause(l.effects[jobName(lock)].Pause)
+	return doc
+}
+
+// document returns the output of --json.
+func (l *lockList) document() listJSON {
+	doc := listJSON{
+		Schema: "redlatch.locks/v1", Locks: []view.Lock{}, More: l.More, Partial: len(l.Unread) > 0, Unread: []string{},
+		Pauses: view.NewPauses(l.pauses), Store: l.store, ObservedAt: view.Time{Time: time.Now()},
+	}
+	for _, lock := range l.Locks {
+		doc.Locks = append(doc.Locks, l.lockJSON(lock))
+	}
+	for _, err := range l.Unread {
+		doc.Unread = append(doc.Unread, unreadText(err))
+	}
+	return doc
+}
+
+// printEmpty replaces a table without locks. It says where else the locks may be.
+func (l *lockList) printEmpty(a *app.App, o *lsOptions) {
+	printPauses(a, "", l.pauses, l.effects)
+	a.Summaryf("%s on %s", o.emptyText(len(l.Unread) > 0), l.store)
+	if !a.IsRedis {
+		return
+	}
+	if !a.Scan {
+		a.Summaryf("locks taken by other libraries are not listed; use --scan to find them")
+	}
+	if _, hasKeyFormat := a.StoreURL.Keys(); !hasKeyFormat {
+		a.Summaryf("to list converted redis-py locks, add ?prefix= to the store URL")
+	}
+}
+
+// reportMissing reports the locks that --limit or an error has left out.
+func (l *lockList) reportMissing(a *app.App) {
+	if l.More {
 		a.Summaryf("the list is truncated; raise --limit to see more")
 	}
-	for _, err := range found.Unread {
+	for _, err := range l.Unread {
 		a.Warnf("not in the list: %s", unreadText(err))
 	}
-	return nil
 }
 
 func list(a *app.App, ctx context.Context, locks *redlatch.Locker, o inventory.Options) (inventory.Result, error) {
