@@ -19,7 +19,7 @@ import (
 // Labels that package once stores.
 const (
 	slotLabel      = "once.Slot"      // a running job, whose name does not identify it as one
-	scheduledLabel = "once.Scheduled" // a scheduled run, which also holds a window
+	scheduledLabel = "once.Scheduled" // a scheduled run, which also holds a period
 )
 
 // calendarPeriod matches the period names of [once.Per] and [once.Scheduled].
