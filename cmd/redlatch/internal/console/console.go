@@ -20,7 +20,8 @@ type Console struct {
 	Stdout  *Output
 	Stderr  io.Writer
 	JSON    bool
-	Quiet   bool
+	Quiet   bool // the user passed -q
+	Muted   bool // the command omits its progress, although the user did not pass -q
 	Verbose bool
 	jsonLog bool // messages are lines of JSON
 
@@ -82,8 +83,11 @@ func (c *Console) Debugf(format string, args ...any) {
 	}
 }
 
+// PrintsInfo reports whether messages other than warnings and errors are printed.
+func (c *Console) PrintsInfo() bool { return !c.Quiet && !c.Muted && !c.JSON }
+
 func (c *Console) logUnlessQuiet(level, format string, args ...any) {
-	if !c.Quiet && !c.JSON {
+	if c.PrintsInfo() {
 		c.Log(level, fmt.Sprintf(format, args...))
 	}
 }

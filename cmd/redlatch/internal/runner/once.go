@@ -36,19 +36,19 @@ func (m onceMode) skipError(r *job, err error) *exit.Error {
 	f := m.period.SkipError(err)
 	if f != nil {
 		succeeded, _ := m.period.Skipped(err)
-		f.Reported = r.silent && succeeded
+		f.Reported = r.Muted && succeeded
 	}
 	return f
 }
 
-func (m onceMode) recordText(outcome jobstate.Outcome) string {
+func (m onceMode) describeRecord(outcome jobstate.Outcome) (text string, stored bool) {
 	switch {
 	case outcome == jobstate.Succeeded:
-		return m.period.DisplayName() + " completed"
+		return m.period.DisplayName() + " completed", true
 	case m.period.Options.KeepFailed:
-		return m.period.DisplayName() + " failed"
+		return m.period.DisplayName() + " failed", true
 	}
-	return ""
+	return "", false
 }
 
 func (m onceMode) onInterrupted(r *job, reason string) {

@@ -14,7 +14,7 @@ func (r *job) reportRenewal(held *redlatch.Held) {
 	if held == nil || !held.Valid() {
 		return // a loss is reported separately
 	}
-	if r.silent {
+	if r.Muted {
 		return // the run may still succeed
 	}
 	switch err := r.waiter.store.lastRenewalError(); {

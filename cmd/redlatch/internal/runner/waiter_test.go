@@ -126,10 +126,11 @@ func TestReportOfABusyStoreNamesNoRetryLimit(t *testing.T) {
 func TestScheduledRunIsSilentAboutFailedRenewal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		for _, silent := range []bool{false, true} {
+		for _, muted := range []bool{false, true} {
 			var stderr strings.Builder
 			store := &app.Store{Store: failingRenewals{memstore.New()}}
-			r := &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{}, name: "n", store: store, silent: silent}
+			r := &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{}, name: "n", store: store}
+			r.Muted = muted
 			r.waiter = newWaiter(r)
 			locks, err := redlatch.New(r.waiter.store, redlatch.Config{})
 			if err != nil {
@@ -141,8 +142,8 @@ func TestScheduledRunIsSilentAboutFailedRenewal(t *testing.T) {
 			}
 			time.Sleep(30 * time.Second)
 			r.reportRenewal(held)
-			if got := stderr.String(); (got == "") != silent {
-				t.Errorf("with silent = %v, stderr = %q", silent, got)
+			if got := stderr.String(); (got == "") != muted {
+				t.Errorf("with muted = %v, stderr = %q", muted, got)
 			}
 			_ = locks.Close(t.Context())
 		}
