@@ -181,7 +181,7 @@ func parseTakeover(s lease.Seal) (takeover, bool) {
 	var victimEnds, blockedUntil int64
 	n, _ := fmt.Sscanf(s.Value, takeoverFormat, &t.victim, &victimEnds, &t.key, &blockedUntil)
 	t.victimEnds, t.blockedUntil = time.UnixMicro(victimEnds), time.UnixMicro(blockedUntil)
-	return t, n >= 2 // older releases wrote only two fields
+	return t, n >= 2 // a stored takeover can have only two fields
 }
 
 // ackTakeover records that claim id has stopped, if seal shows that it was broken with Take. The

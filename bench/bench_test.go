@@ -97,7 +97,7 @@ func TestPublishReplacesOnlyMeasuredTables(t *testing.T) {
 }
 
 func TestPageOmitsReleases(t *testing.T) {
-	r := report{Scenarios: []comparison{{Name: "s", Clients: []clientResult{{Client: ours}, {Client: baselineRelease}, {Client: slowStartRelease}}}}}
+	r := report{Scenarios: []comparison{{Name: "s", Clients: []clientResult{{Client: ours}, {Client: lastRelease}}}}}
 	if rows := r.rows([]column{{"locks/s", "s", rate}}); len(rows) != 2 || rows[1][0] != ours {
 		t.Errorf("rows = %q, want the heading and %s", rows, ours)
 	}

@@ -154,8 +154,7 @@ func (r report) rows(columns []column) [][]string {
 	byClient := make(map[string][]string)
 	for i, c := range columns {
 		for _, s := range r.clients(c.scenario) {
-			isRelease := s.Client == baselineRelease || s.Client == slowStartRelease || s.Client == uncombinedRelease
-			if isRelease {
+			if s.Client == lastRelease {
 				continue
 			}
 			row := byClient[s.Client]

@@ -100,21 +100,21 @@ type pythonClient struct {
 	runtime       pythonRuntime
 }
 
-// eachPythonClient returns an opener that calls connect for this checkout's package, for that of a
-// release, and for the other libraries. It needs the Git history.
-func eachPythonClient(release string, others []string, connect func(server, pythonClient) (roundFunc, error)) opener {
+// eachPythonClient returns an opener that calls connect for this checkout's package, for that of the
+// last release, and for the other libraries. It needs the Git history.
+func eachPythonClient(others []string, connect func(server, pythonClient) (roundFunc, error)) opener {
 	return func(s server) (all []contender, err error) {
 		current, err := currentPython()
 		if err != nil {
 			return nil, err
 		}
 		released := current
-		if released.agent, err = buildRelease(release); err != nil {
+		if released.agent, err = buildRelease(); err != nil {
 			return nil, err
 		}
 		released.path = filepath.Join(filepath.Dir(string(released.agent)), "python", "src")
 
-		clients := []pythonClient{{ours, ours, current}, {release, ours, released}}
+		clients := []pythonClient{{ours, ours, current}, {lastRelease, ours, released}}
 		for _, library := range others {
 			clients = append(clients, pythonClient{library, library, current})
 		}

@@ -12,7 +12,7 @@ import (
 
 // pythonMemory measures the agents of n workers. It needs Linux's /proc.
 func pythonMemory(n int) scenario {
-	open := eachPythonClient(slowStartRelease, nil, func(s server, c pythonClient) (roundFunc, error) {
+	open := eachPythonClient(nil, func(s server, c pythonClient) (roundFunc, error) {
 		children, err := c.runtime.start(s, n, pythonWorker, pythonLoad{Library: c.library})
 		return func(d time.Duration) (figures, error) {
 			if _, err := runRound[[]timedHold](children, d); err != nil {

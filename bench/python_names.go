@@ -17,9 +17,9 @@ type ownLoad struct {
 	Cached         bool // call a cached function instead of acquiring a lock
 }
 
-// pythonOwnNames compares the package with redis-py and baselineRelease.
+// pythonOwnNames compares the package with redis-py and lastRelease.
 func pythonOwnNames(l ownLoad) scenario {
-	return scenario{columns: withCost(rate), base: redisPy, open: eachPythonClient(baselineRelease, []string{redisPy}, l.start)}
+	return scenario{columns: withCost(rate), base: redisPy, open: eachPythonClient([]string{redisPy}, l.start)}
 }
 
 // pythonHit compares a hit of a cached function with one of dogpile.cache.

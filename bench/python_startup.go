@@ -21,7 +21,7 @@ var (
 
 // pythonScript measures new interpreters that each take one lock.
 func pythonScript() scenario {
-	open := eachPythonClient(slowStartRelease, []string{adoptedRedisPy, redisPy}, func(s server, c pythonClient) (roundFunc, error) {
+	open := eachPythonClient([]string{adoptedRedisPy, redisPy}, func(s server, c pythonClient) (roundFunc, error) {
 		_, _, err := c.runScript(s) // compiles the modules
 		return func(d time.Duration) (figures, error) { return withFailure(c.repeatScript(s, d)) }, err
 	})
@@ -56,7 +56,7 @@ func (c pythonClient) runScript(s server) (wait, total float64, err error) {
 
 // pythonForks measures a worker that forks for each job. Each job takes one lock.
 func pythonForks() scenario {
-	open := eachPythonClient(slowStartRelease, []string{adoptedRedisPy, redisPy}, func(s server, c pythonClient) (roundFunc, error) {
+	open := eachPythonClient([]string{adoptedRedisPy, redisPy}, func(s server, c pythonClient) (roundFunc, error) {
 		children, err := c.runtime.start(s, 1, forkingWorker, c.library)
 		return func(d time.Duration) (figures, error) {
 			return s.measure(func() (sample, error) {

@@ -16,9 +16,6 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
-// uncombinedRelease is v0.9, the last release whose SQL stores commit once for each call.
-const uncombinedRelease = "843ecfa4"
-
 // A sqlServer commits durably to a disk.
 type sqlServer struct {
 	addr  string
@@ -124,8 +121,8 @@ var buildSQLWorkers = sync.OnceValues(func() (map[string]string, error) {
 	if out, err := exec.Command("go", "build", "-o", current, "github.com/redlatch/redlatch/"+source).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("building %s: %w: %s", source, err, out)
 	}
-	err := buildAt(uncombinedRelease, checkout, `cp -R "$root/`+source+`" bench/worker && go build -trimpath -o worker ./bench/worker`)
-	return map[string]string{ours: current, bareSQL: current, uncombinedRelease: filepath.Join(checkout, "worker")}, err
+	err := buildInRelease(checkout, `cp -R "$root/`+source+`" bench/worker && go build -trimpath -o worker ./bench/worker`)
+	return map[string]string{ours: current, bareSQL: current, lastRelease: filepath.Join(checkout, "worker")}, err
 })
 
 // start runs the load for the duration of the scenario.
@@ -153,11 +150,11 @@ func (l sqlLoad) start(s server, client, address string) (roundFunc, error) {
 	}, nil
 }
 
-// inSQL compares redlatch with uncombinedRelease and a hand-written table.
+// inSQL compares redlatch with lastRelease and a hand-written table.
 func inSQL(start sqlStarter, roundTrip time.Duration, l sqlLoad) scenario {
 	return scenario{columns: []metric{rate, roundTrips, waitP50, waitP99, failed}, base: bareSQL, open: func(s server) (all []contender, err error) {
 		db := s.startSQL(start, roundTrip)
-		for i, client := range []string{ours, uncombinedRelease, bareSQL} {
+		for i, client := range []string{ours, lastRelease, bareSQL} {
 			round, err := l.start(s, client, db.newSchema(fmt.Sprint("client", i)))
 			if err != nil {
 				return nil, err

@@ -28,7 +28,7 @@ var sqlTargets = map[string]float64{
 // sqlScenarios lists the scenarios of a busy service on a SQL store.
 func sqlScenarios() (all []scenario) {
 	add := func(name, title string, s scenario) {
-		goals := []goal{{metric: failed}, {metric: rate, than: []string{uncombinedRelease}, atLeast: 0.95}}
+		goals := []goal{{metric: failed}, {metric: rate, than: []string{lastRelease}, atLeast: 0.95}}
 		if target, ok := sqlTargets[name]; ok {
 			goals = append(goals, goal{metric: rate, than: []string{bareSQL}, atLeast: target})
 		}

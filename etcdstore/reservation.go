@@ -6,8 +6,8 @@ import "time"
 // therefore has an end, Until, by the writer's clock. Like a seal, it is timed by its lease while the
 // leader is unchanged, and ends by the reader's clock afterwards.
 //
-// Every renewal must rewrite that end. The stored record names no lease, which keeps older releases
-// from renewing it with only a keep-alive; the liveness key has the lease.
+// Every renewal must rewrite that end. The stored record names no lease, so that a keep-alive alone
+// cannot renew it; the liveness key has the lease.
 
 func (c *storedClaim) isReservation() bool { return c.Until != 0 }
 

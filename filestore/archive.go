@@ -16,12 +16,12 @@ import (
 // An archive keeps the seals of a lock directory that is cleared at boot. Claims stay in the lock
 // directory, whose shard locks also protect the archive.
 //
-// Earlier releases know only the lock directory, so a seal is copied there while there is room. An
-// empty file in copiesDir then states that the copy is authoritative: if it is gone, an earlier
-// release has removed the seal. An update writes the archive, the copy and that marker in this order,
+// A container can have the lock directory without the archive, so a seal is copied there while there
+// is room. An empty file in copiesDir then states that the copy is authoritative: if it is gone, such a
+// process has removed the seal. An update writes the archive, the copy and that marker in this order,
 // and a read uses the opposite order, so it needs no lock.
 //
-// Containers can share the lock directory without the archive, so each archive has its own markers.
+// Each container can have another archive, so each archive has its own markers.
 type archive struct {
 	dir     string      // "" if there is none; created with the first seal
 	hasRoom func() bool // for another copy
@@ -31,10 +31,10 @@ const copiesDir = "copies"
 
 // archived is the state of a name in the archive when its record was loaded.
 type archived struct {
-	body   []byte // nil if there is no file
-	last   uint64 // the last ticket in that file
-	copied bool   // the marker exists
-	legacy bool   // the seal is only in the lock directory, where an earlier release may need it
+	body         []byte // nil if there is no file
+	last         uint64 // the last ticket in that file
+	copied       bool   // the marker exists
+	isUnarchived bool   // the seal is only in the lock directory, where a process without the archive may need it
 
 	err error // why the update could not write the archive
 }
@@ -124,7 +124,7 @@ func (s *Store) load(file, name string) (r *record, body []byte, err error) {
 	case err != nil, kept == nil && r == nil:
 		return nil, nil, err
 	case kept == nil:
-		a.legacy = r.Queue.Seal().Closed()
+		a.isUnarchived = r.Queue.Seal().Closed()
 	case r == nil && a.copied:
 		r = newRecord(kept.Name, kept.Queue.Last)
 	case r == nil:
@@ -187,7 +187,7 @@ func (s *Store) saveArchived(sh *shard, file string, r *record, body []byte, gro
 	}
 	sealed := r.Queue.Seal().Closed()
 	archiveFailed := r.archived.err != nil
-	hasCopy := r.archived.copied || r.archived.legacy
+	hasCopy := r.archived.copied || r.archived.isUnarchived
 	copied := archiveFailed || (sealed && (hasCopy || s.archive.hasRoom()))
 	var err error
 	if text := r.Text(); copied || !sealed || len(text.Claims)+len(text.Left) > 0 {

@@ -82,8 +82,8 @@ func (s *Store) recoverAfterBoot(f *os.File) error {
 }
 
 // inUse reports whether any Store is alive. Processes do not survive a reboot, so a live Store with
-// another boot ID means that two systems share the directory. An earlier release on one of them
-// would discard the other's claims.
+// another boot ID means that two systems share the directory. Each would take the other's
+// claims for those of an earlier boot.
 func (s *Store) inUse() bool {
 	d, err := s.alive.Open(".")
 	if err != nil {

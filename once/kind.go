@@ -9,8 +9,8 @@ import (
 // Kind says what wrote a record. A job and a mark both mean "done in this window", and each accepts
 // the other's record. A cache entry conflicts with both.
 //
-// The empty Kind conflicts with nothing. Older releases wrote it, and so does a run in an [After]
-// window without Options.Cache, which can be either a job or a cache entry.
+// The empty Kind conflicts with nothing. A run in an [After] window without Options.Cache
+// writes it, because it can be either a job or a cache entry. Any stored record can have it.
 type Kind string
 
 // The kinds of records. Their values are stored.

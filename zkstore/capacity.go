@@ -7,7 +7,7 @@ import (
 // Size limits, in bytes. By default, a server closes the connection on a request of 1 MiB.
 const (
 	maxRequest  = 1_040_000 // a node and its notifications
-	maxBody     = 1_000_000 // older releases cannot update a larger node
+	maxBody     = 1_000_000 // leaves room in a request for the notifications
 	maxReserved = 960_000   // leaves room for a seal, tombstones and resumed claims
 
 	claimOverhead        = 200 // a claim's ticket and its fields other than the token
@@ -35,8 +35,8 @@ func (u *update) reserve(c lease.Claim) bool {
 }
 
 // evictWaiters removes up to count waiters from the end of the queue, and reports whether any
-// remain. It is the last resort for releasing a lock whose node was filled without a reserve, as
-// older releases do. The evicted waiters are notified and join again.
+// remain. It is the last resort for releasing a lock whose stored node has no reserve.
+// The evicted waiters are notified and join again.
 func (n *node) evictWaiters(count int) (more bool) {
 	for q := &n.Queue; len(q.Claims) > 0 && !q.Claims[len(q.Claims)-1].Held(); count-- {
 		if count == 0 {

@@ -28,7 +28,7 @@ type node struct {
 	path   string
 	stat   *zk.Stat // nil if the node does not exist
 	body   []byte   // the JSON as it was read
-	marker string   // see marker.go; empty if an older release wrote the node
+	marker string   // see marker.go; a stored node can lack it
 }
 
 const (
@@ -36,8 +36,7 @@ const (
 	formatVersion = 1
 )
 
-// nodeJSON is the body of a node. Older releases ignore Marker and NewSeal, and drop them when they
-// write.
+// nodeJSON is the body of a node. A stored node can lack Marker and NewSeal.
 type nodeJSON struct {
 	Name string `json:"name"`
 	record.Text

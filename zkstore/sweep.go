@@ -25,8 +25,7 @@ const (
 )
 
 // sweepState is shared by all sessions, so that one sweeps at a time and short-lived processes
-// continue each other's work. It is stored as the data of aliveDir. Older releases schedule their
-// own sweeps through namesDir.
+// continue each other's work. It is stored as the data of aliveDir.
 type sweepState struct {
 	Cursor string `json:"cursor,omitempty"` // the last node visited by an unfinished sweep
 	InUse  int    `json:"inuse,omitempty"`  // names found in use so far

@@ -1,5 +1,5 @@
 // Package candidacy marks the claims of an election's leaders and candidates. The mark is a label,
-// because other processes read it from the store.
+// because other processes read it from the store, for example to ask the leader to resign.
 package candidacy
 
 import "maps"

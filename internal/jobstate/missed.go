@@ -48,7 +48,7 @@ func (h *History) satisfied() (spans []span) {
 	for _, skips := range h.skips {
 		spans = append(spans, span{skips.from, h.expectedAfter(skips.to)})
 	}
-	if !h.Excused.IsZero() { // older releases record only the latest skip
+	if !h.Excused.IsZero() { // a stored history can have only the latest skip
 		spans = append(spans, span{h.Excused, h.expectedAfter(h.Excused)})
 	}
 	spans = slices.DeleteFunc(spans, func(s span) bool { return s.from.After(h.Now) })

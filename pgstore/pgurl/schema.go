@@ -42,47 +42,47 @@ func (c *connector) selectSchema(ctx context.Context, config *pgx.ConnConfig) er
 	return nil
 }
 
-// resolveSchema decides whether the requested schema can be used. An earlier release with the same
-// URL uses the table on the connection's own search path. If that table exists, switching to another
-// would let an old and a new client hold the same lock.
+// resolveSchema decides whether the requested schema can be used. If the connection's own search path
+// has a lock table, v0.16 locks there despite the request, and the stored records are there too.
+// Switching to another table would let two clients with the same URL hold one lock.
 func (c *connector) resolveSchema(ctx context.Context, config *pgx.ConnConfig) error {
 	request := c.url.Schema
-	earlier, requested, err := locate(ctx, config, request.SearchPath)
+	existing, requested, err := locate(ctx, config, request.SearchPath)
 	switch {
 	case err != nil:
 		return err
-	case earlier.schema() == requested.schema():
+	case existing.schema() == requested.schema():
 		c.searchPath.CompareAndSwap(nil, new("")) // pgbouncer would reject the parameter
-	case earlier.table == "":
+	case existing.table == "":
 		c.searchPath.CompareAndSwap(nil, &request.SearchPath)
 	case requested.table != "":
 		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf(
-			"%[1]s= selects the lock table in schema %[2]s, but earlier releases use the one in schema %[3]s with this URL: "+
-				"replace %[1]s= with search_path=%[2]s or search_path=%[3]s on every host", request.Parameter, requested.table, earlier.table)}
+			"%[1]s= selects the lock table in schema %[2]s, but clients with this URL may be using the one in schema %[3]s: "+
+				"replace %[1]s= with search_path=%[2]s or search_path=%[3]s on every host", request.Parameter, requested.table, existing.table)}
 	default:
 		if c.searchPath.CompareAndSwap(nil, new("")) {
 			c.hooks.OnWarning(fmt.Sprintf("%[1]s= is not applied, because the locks are already in schema %[2]s; remove %[1]s=, or upgrade all hosts, "+
 				"stop their jobs and run ALTER TABLE %[2]s.redlatch_locks SET SCHEMA %[3]s",
-				request.Parameter, earlier.table, cmp.Or(requested.current, request.SearchPath)))
+				request.Parameter, existing.table, cmp.Or(requested.current, request.SearchPath)))
 		}
 	}
 	return nil
 }
 
 // locate compares the search path of config with searchPath, on a temporary connection.
-func locate(ctx context.Context, config *pgx.ConnConfig, searchPath string) (earlier, requested location, err error) {
+func locate(ctx context.Context, config *pgx.ConnConfig, searchPath string) (existing, requested location, err error) {
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
-		return earlier, requested, err
+		return existing, requested, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, lease.CallTimeout)
 	defer cancel()
 	defer func() { _ = conn.Close(ctx) }()
 
 	var batch pgx.Batch // runs as one transaction
-	batch.Queue(locateSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&earlier.table, &earlier.current) })
+	batch.Queue(locateSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&existing.table, &existing.current) })
 	batch.Queue("SELECT set_config('search_path', $1, true)", searchPath)
 	batch.Queue(locateSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&requested.table, &requested.current) })
 	err = conn.SendBatch(ctx, &batch).Close()
-	return earlier, requested, err
+	return existing, requested, err
 }

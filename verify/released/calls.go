@@ -43,7 +43,7 @@ func Answers(ctx context.Context, binary string, server *servertest.RedisServer)
 	if err := context.Cause(s.ctx); err != nil {
 		return nil, err
 	}
-	return Merge(s.lines, nil), nil
+	return sortedSet(s.lines), nil
 }
 
 // script is a series of invocations. If one cannot be started, the context is canceled and the rest

@@ -1,8 +1,6 @@
-// Package released checks compatibility with released versions: the exported Go API, the command
-// line and stored data. The tests compare the current source with lists and data in testdata that
-// were recorded from the releases. See README.md for how to add a release.
-//
-// Other behavior is covered by the rest of the test suite.
+// Package released checks the promises to the users of releases: the stored data of every format
+// opens, the last release locks together with the current source, and its documented interfaces work.
+// See README.md.
 package released
 
 import (
@@ -15,12 +13,8 @@ import (
 	"strings"
 )
 
-// Merge returns the sorted union of a and b.
-func Merge(a, b []string) []string {
-	all := slices.Concat(a, b)
-	slices.Sort(all)
-	return slices.Compact(all)
-}
+// sortedSet sorts lines and removes duplicates.
+func sortedSet(lines []string) []string { return slices.Compact(slices.Sorted(slices.Values(lines))) }
 
 // ReadList returns the non-empty lines of file, or nil if it does not exist.
 func ReadList(file string) ([]string, error) {

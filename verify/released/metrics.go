@@ -38,5 +38,5 @@ func Metrics(root string) ([]string, error) {
 	for _, found := range alertName.FindAllSubmatch(rules, -1) {
 		lines = append(lines, "alert: "+string(found[1]))
 	}
-	return Merge(lines, nil), err
+	return sortedSet(lines), err
 }

@@ -96,8 +96,8 @@ type ListCursor struct {
 	anchor string
 }
 
-// MainNames returns a cursor for the names that are not completed records. Earlier releases list
-// their completed records there too.
+// MainNames returns a cursor for the names that are not completed records. Records that were stored
+// before the list had bands are there too.
 func MainNames(now time.Time) ListCursor {
 	return ListCursor{from: mainBand + now.UnixMilli(), to: periodlessBand}
 }
@@ -137,7 +137,7 @@ func overlap(size int64) int64 {
 func nearEndIndex(size int64) int64 { return size - overlap(size) }
 
 // Read returns the page at the cursor. ZSCAN would be simpler, but it cannot skip a band, and the
-// ACLs of earlier releases do not allow it.
+// ACL that v0.16 prints does not allow it.
 func (at ListCursor) Read(ctx context.Context, c Conn, key string, size int64) (ListPage, error) {
 	from, to := decimal(at.from), "("+decimal(at.to)
 	pipe := c.Pipeline()
