@@ -5,8 +5,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable
-from warnings import WarningMessage
+from collections.abc import Callable
 
 import redlatch
 from redlatch import _protocol
@@ -48,11 +47,6 @@ def until(condition: Callable[[], object]) -> None:
     """Wait for a condition. The test's timeout bounds the wait."""
     while not condition():
         time.sleep(0.01)
-
-
-def warned_files(caught: Iterable[WarningMessage]) -> list[str]:
-    """Return each UserWarning's file. An earlier test's garbage can warn at any time."""
-    return [warning.filename for warning in caught if issubclass(warning.category, UserWarning)]
 
 
 def command(*args: str) -> str:

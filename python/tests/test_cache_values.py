@@ -8,13 +8,12 @@ import functools
 import json
 import pickle
 import types
-import warnings
 
 import pytest
 
 import redlatch
 from redlatch._cache import _concurrency
-from support import LONG, DictCache, warned_files
+from support import LONG, DictCache
 
 
 class Level(enum.IntEnum):
@@ -31,38 +30,44 @@ def unexpected():
 
 @pytest.mark.parametrize(
     "value",
-    [{42: 7}, (1,), [Level.HIGH], Markup("<b>"), {Markup("a"): 1}, collections.Counter("a")],
+    [
+        {42: 7},
+        ({42: 7},),
+        [Level.HIGH],
+        Markup("<b>"),
+        {Markup("a"): 1},
+        collections.Counter("a"),
+        collections.namedtuple("Row", "id")(1),
+    ],
     ids=repr,
 )
-def test_changed_result_causes_one_warning(value):
-    function = redlatch.cached("x/{id}", keep=LONG, cache=DictCache())(lambda id: value)
-    with pytest.warns(UserWarning, match="serializer=") as warned:
-        assert function(1) == function(1) == function(2)
-    assert warned_files(warned) == [__file__]
+def test_result_that_json_would_change_is_rejected_and_not_stored(value):
+    cache = DictCache()
+    function = redlatch.cached("x", keep=LONG, cache=cache)(lambda: value)
+    for _ in range(2):
+        with pytest.raises(TypeError, match=r"caching would change this.*serializer="):
+            function()
+    assert redlatch.fill("x", lambda: "next", keep=LONG, cache=cache) == "next"
 
 
-def test_fill_warns_once_for_each_load_function():
-
+def test_text_that_the_lock_store_would_change_is_rejected():
     async def load():
-        return (1,)
+        return Markup("<b>")
 
-    async def main():
-        for name in "ab":
-            await redlatch.fill_async(name, load, keep=LONG, cache=DictCache())
-            assert type(redlatch.fill(name, lambda: Markup("<b>"), keep=LONG)) is str
+    with pytest.raises(TypeError, match="caching would change this Markup"):
+        asyncio.run(redlatch.fill_async("x", load, keep=LONG))
 
-    with pytest.warns(UserWarning, match="serializer=") as warned:
-        asyncio.run(main())
-    assert warned_files(warned) == [__file__] * 2
+
+def test_tuple_becomes_a_list():
+    function = redlatch.cached("x", keep=LONG, cache=DictCache())(lambda: (1, {"a": (2,)}))
+    assert function() == function() == [1, {"a": [2]}]
 
 
 @pytest.mark.parametrize("value", [{"a": [1, 2.0, None, True]}, b"\xff", "\ud800", "\udcc3\udca9"])
-def test_unchanged_result_causes_no_warning(value):
+def test_plain_result_is_unchanged(value):
     cache = DictCache()
-    with warnings.catch_warnings():
-        warnings.simplefilter("error", UserWarning)
-        for load in lambda: value, unexpected:
-            assert redlatch.fill("x", load, keep=LONG, cache=cache) == value
+    for load in lambda: value, unexpected:
+        assert redlatch.fill("x", load, keep=LONG, cache=cache) == value
 
 
 @pytest.mark.unix
@@ -108,15 +113,13 @@ def test_type_adapter_keeps_every_kind_of_alias(new_cache):
 
     value = [Product(Title="boots", in_stock=True, price=9, colors=["red"], eu=4, left=1, right=2)]
     options = {"keep": LONG, "cache": new_cache(), "serializer": TypeAdapter(list[Product])}
-    with warnings.catch_warnings():
-        warnings.simplefilter("error", UserWarning)
-        assert redlatch.cached("x", **options)(lambda: value)() == value
-        assert redlatch.fill("x", unexpected, **options) == value
+    assert redlatch.cached("x", **options)(lambda: value)() == value
+    assert redlatch.fill("x", unexpected, **options) == value
 
 
 @pytest.mark.unix
 @pytest.mark.parametrize("new_cache", [DictCache, lambda: None])
-def test_type_adapter_warns_once_of_a_changed_value(new_cache):
+def test_type_adapter_rejects_a_value_that_it_would_change(new_cache):
     from pydantic import BaseModel, Field, TypeAdapter
 
     class User(BaseModel):
@@ -124,9 +127,8 @@ def test_type_adapter_warns_once_of_a_changed_value(new_cache):
 
     decorate = redlatch.cached("x/{id}", keep=LONG, cache=new_cache(), serializer=TypeAdapter(User))
     user = decorate(lambda id: User(admin=True))
-    with pytest.warns(UserWarning, match="pydantic") as warned:
-        assert user(1) == user(2) == User()
-    assert warned_files(warned) == [__file__]
+    with pytest.raises(TypeError, match="caching would change this User, because pydantic"):
+        user(1)
 
 
 @pytest.mark.unix

@@ -15,18 +15,12 @@ from support import LONG, DictCache, until
 ID = uuid.UUID(int=7)
 
 
-class Masked(str):
-    def __str__(self):
-        return "***"
-
-
 COLLISIONS = pytest.mark.parametrize(
     ("first", "second"),
     [
         (("red-shoes", "en"), ("red", "shoes-en")),
         ((7, "en"), ("7", "en")),
         ((None, "en"), ("None", "en")),
-        ((Masked("ann"), "en"), (Masked("bob"), "en")),
         ((7, "en "), ("7", "en ")),  # an invalid name
     ],
     ids=str,

@@ -1,16 +1,15 @@
 """configure, and the settings of child processes and pickled functions."""
 
 import multiprocessing
+import os
 import pickle
 import subprocess
 import sys
-import warnings
 from pathlib import Path
 
 import pytest
 
 import redlatch
-from support import warned_files
 
 
 @pytest.fixture
@@ -59,21 +58,28 @@ def test_configure_without_a_url_changes_only_its_arguments(url):
 
 
 @pytest.mark.parametrize("with_url", [False, True])
-def test_configure_replaces_everything_and_warns_of_a_dropped_namespace(url, with_url):
-    events = []
-    redlatch.configure(url, namespace="shop", on_event=events.append)
-    with pytest.warns(UserWarning, match="namespace='shop'") as caught:
+@pytest.mark.parametrize("key", ["namespace", "profile"])
+def test_configure_refuses_to_drop_a_namespace(url, key, with_url):
+    Path(os.environ["REDLATCH_CONFIG"]).write_text('[profile.shop]\nnamespace = "shop"\n')
+    redlatch.configure(url, **{key: "shop"})
+    with pytest.raises(ValueError, match=f"{key}='shop'.*pass it again, or pass {key}=None"):
         redlatch.configure(url) if with_url else redlatch.configure()
-    assert warned_files(caught) == [__file__]
+    assert_locks(url, "shop/x")
+
+
+@pytest.mark.parametrize("with_url", [False, True])
+def test_configure_replaces_the_other_settings(url, with_url):
+    events = []
+    redlatch.configure(url, on_event=events.append)
+    redlatch.configure(url) if with_url else redlatch.configure()
     assert_locks(url if with_url else None, "x")
     assert not events
 
 
-def test_namespace_can_be_replaced_without_a_warning(url):
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")
-        for namespace in "a", "b", None:
-            redlatch.configure(url, namespace=namespace)
+def test_namespace_can_be_replaced_explicitly(url):
+    for namespace, name in ("a", "a/x"), ("b", "b/x"), (None, "x"):
+        redlatch.configure(url, namespace=namespace)
+        assert_locks(url, name)
 
 
 # Each module configures on import, and the main block overrides them, as a test's fixture does.
@@ -292,12 +298,19 @@ if __name__ == "__main__":
 
 @pytest.mark.parametrize("namespace", ["prod  # billing", "shop-${STAGE}"])
 @pytest.mark.parametrize("is_argument", [False, True])
-def test_uninterpreted_namespace_is_reported_once(namespace, is_argument, caplog, monkeypatch):
+def test_uninterpreted_namespace_is_rejected(namespace, is_argument, monkeypatch):
     if is_argument:
         redlatch.configure(namespace=namespace)
     else:
         monkeypatch.setenv("REDLATCH_NAMESPACE", namespace)
-    redlatch.acquire("x").detach()  # the agent opens the lock directory again
-    assert caplog.text.count("seems to include a comment or an unexpanded variable") == 1
-    with redlatch.Client(namespace=namespace) as client:
-        assert client.who("x").holders
+    with pytest.raises(redlatch.LockError, match="has a comment or an unexpanded variable"):
+        redlatch.acquire("x")
+
+
+def test_namespace_overrides_the_variable(url, monkeypatch):
+    monkeypatch.setenv("REDLATCH_NAMESPACE", "shop")
+    redlatch.configure(url, namespace="other")
+    with redlatch.lock("x"):
+        monkeypatch.delenv("REDLATCH_NAMESPACE")
+        with redlatch.Client(url) as observer:
+            assert observer.who("other/x").holders

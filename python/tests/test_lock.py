@@ -3,16 +3,13 @@
 import asyncio
 import contextlib
 import contextvars
-import dataclasses
 import inspect
 import os
 import sys
-from collections import ChainMap, UserDict, UserList, deque
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from pathlib import Path
-from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
 import pytest
@@ -167,52 +164,6 @@ def test_decorator_does_not_evaluate_annotations(start: Start) -> None:
         Order().merge(Order())
     """)
     assert child.finish() == ["True"]
-
-
-def test_decorator_rejects_an_address_as_a_name() -> None:
-    with pytest.raises(TypeError, match="stable text"):
-        redlatch.lock("{order}")(lambda order: None)(object())
-
-
-@dataclasses.dataclass
-class Transfer:
-    accounts: frozenset[str]
-
-
-@pytest.mark.parametrize(
-    ("value", "text"),
-    [
-        (set("abcdefgh"), "{'a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'}"),
-        (
-            [Transfer(frozenset("abcde"))],
-            "[Transfer(accounts=frozenset({'a', 'b', 'c', 'd', 'e'}))]",
-        ),
-        (SimpleNamespace(items=set("abcde")), "namespace(items={'a', 'b', 'c', 'd', 'e'})"),
-        (deque([set("abcde")]), "deque([{'a', 'b', 'c', 'd', 'e'}])"),
-        (UserList([set("abcde")]), "[{'a', 'b', 'c', 'd', 'e'}]"),
-        (UserDict({1: set("abcde")}), "{1: {'a', 'b', 'c', 'd', 'e'}}"),
-        (MappingProxyType({1: set("abcde")}), "{1: {'a', 'b', 'c', 'd', 'e'}}"),
-        (ChainMap({1: 2}, {1: set("abcde")}), "ChainMap({1: 2}, {1: {'a', 'b', 'c', 'd', 'e'}})"),
-        ({8} | {0}, "{0, 8}"),
-        ({1, 8}, "{8, 1}"),  # as Python prints it in every process
-        ({"b": 1, "a": set()}, "{'b': 1, 'a': set()}"),
-    ],
-)
-def test_name_does_not_depend_on_the_order_of_a_set(value: object, text: str) -> None:
-    assert redlatch.lock("n/{value}")(lambda value: is_held(f"n/{text}"))(value)
-
-
-class Named:
-    def __str__(self) -> str:
-        return "named"
-
-
-@pytest.mark.parametrize(
-    ("template", "value"), [("{v}", [object()]), ("{v}", is_held), ("{v!r}", Named())]
-)
-def test_decorator_rejects_an_address_inside_a_name(template: str, value: object) -> None:
-    with pytest.raises(TypeError, match="stable text"):
-        redlatch.lock(template)(lambda v: None)(value)
 
 
 def test_acquire_in_a_with_statement_releases_the_lock(name):

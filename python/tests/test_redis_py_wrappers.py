@@ -15,7 +15,7 @@ import redlatch
 from redlatch.redis_py import adopt
 from redlatch.testing import override
 from restartable import HOST, RestartableRedis, free_port
-from support import is_held
+from support import DictCache, is_held
 
 
 class Forwarding:
@@ -68,33 +68,29 @@ WRAPPERS = {
 
 
 @pytest.mark.parametrize("kind", WRAPPERS)
-def test_wrapper_without_a_namespace_warns_once(kind, redis_url, caplog):
-    for _ in range(2):
-        with redlatch.Client(WRAPPERS[kind](redis_url)) as client:
-            client.who("job")
-    [message] = [each for each in caplog.messages if "key prefix" in each]
-    assert kind in message and "namespace" in message
+def test_wrapper_without_a_namespace_is_rejected(kind, redis_url):
+    with redlatch.Client(WRAPPERS[kind](redis_url)) as client:
+        cached = client.cached("job", keep=60, cache=DictCache())(lambda: "value")
+        for call in lambda: client.acquire("job"), cached, lambda: client.who("job"):
+            with pytest.raises(ValueError, match=f"{kind}.*pass the prefix as namespace"):
+                call()
 
 
-def test_wrapper_warns_if_it_keeps_a_running_agent(redis_url, name, caplog):
+def test_wrapper_is_rejected_if_it_would_keep_a_running_agent(redis_url, name):
     redlatch.configure(redis.from_url(redis_url))
-    with redlatch.lock(name):
+    with redlatch.lock(name), pytest.raises(ValueError, match="PrefixInLock"):
         redlatch.configure(PrefixInLock.from_url(redis_url))
-        with redlatch.lock(name, reentrant=True, wait=0):
-            assert "PrefixInLock" in caplog.text
 
 
-def test_wrapper_with_a_namespace_does_not_warn(redis_url, monkeypatch, caplog):
+def test_wrapper_with_a_namespace_is_accepted(redis_url, monkeypatch, name):
     redlatch.configure(PrefixInLock.from_url(redis_url))
     redlatch.configure(namespace="staging")
-    redlatch.who("job")
     monkeypatch.setenv("REDLATCH_NAMESPACE", "staging")
-    with redlatch.Client(PrefixInLock.from_url(redis_url)) as client:
-        client.who("job")
-    assert "key prefix" not in caplog.text
+    with redlatch.lock(name), redlatch.Client(PrefixInLock.from_url(redis_url)) as client:
+        assert client.who(name).holders
 
 
-def test_plain_clients_and_proxies_do_not_warn(redis_url, caplog):
+def test_plain_clients_and_proxies_are_accepted(redis_url):
     class WithHelper(redis.Redis):
         def get_text(self, key):
             return self.get(key).decode()
@@ -110,8 +106,7 @@ def test_plain_clients_and_proxies_do_not_warn(redis_url, caplog):
         load = mock.Mock(spec=[], return_value=client)
         for proxy in client, Forwarding(client), LocalProxy(load), SimpleLazyObject(load):
             redlatch.configure(proxy)
-            redlatch.who("job")
-            assert "key prefix" not in caplog.text, (type(proxy), client)
+            assert redlatch.who("job").name == "job"
 
 
 @pytest.fixture

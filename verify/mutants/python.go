@@ -173,6 +173,21 @@ var pythonMutants = []Mutant{
 		Pytest: "test_name_rules.py::test_escape_keeps_different_texts_apart",
 	},
 
+	// Hazard: Two objects have the same text, or a function depends on more than its name shows.
+	// Safeguard: A name accepts only plain values, and the name of cached has every parameter.
+	{
+		Name: "a name accepts any object",
+		File: "python/src/redlatch/_names/_template.py", Func: "Template._print",
+		Old: "not is_identified_by_text(value, _PRINTERS[conversion])", New: "False",
+		Pytest: "test_name_corpus.py::test_users_with_one_display_name_cannot_share_a_cart",
+	},
+	{
+		Name: "the name of cached omits a parameter",
+		File: "python/src/redlatch/_cache/_decorator.py", Func: "Cached.__call__",
+		Old: "name_template.omitted(self._ignore)", New: "[]",
+		Pytest: "test_cached_names.py::test_omitted_parameter_is_rejected",
+	},
+
 	// Hazard: A converted redis-py lock waits, or its server fails.
 	// Safeguard: The wait keeps its deadline and the grant its lease. An outage causes no fallback.
 	{

@@ -2,7 +2,6 @@
 
 import importlib
 import sys
-import warnings
 
 import redlatch
 
@@ -42,28 +41,28 @@ def task_decorators(framework):
     raise ValueError(framework)
 
 
-def warnings_of(*decorators):
-    """Apply decorators to a new function, and return the warnings about their order."""
+def error_of(*decorators):
+    """Apply decorators to a new function, and return the message of a TypeError, or ""."""
 
     def work():
         pass
 
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
+    try:
         for decorator in reversed(decorators):
             work = decorator(work)
-    return [warning for warning in caught if "directly above def" in str(warning.message)]
+    except TypeError as error:
+        return str(error)
+    return ""
 
 
 for framework in sys.argv[1:]:
     for task in task_decorators(framework):
         for decorator in DECORATORS:
-            [warning] = warnings_of(decorator(), task)
-            assert str(warning.message).startswith(framework), warning
-            assert warning.filename == __file__, warning
-            assert warnings_of(task, decorator()) == []
+            message = error_of(decorator(), task)
+            assert message.startswith(framework) and "directly above def" in message, message
+            assert error_of(task, decorator()) == ""
     if framework == "dask":
         from dask.utils import Dispatch
 
-        assert warnings_of(redlatch.lock("x"), lambda _: Dispatch()) == []
+        assert error_of(redlatch.lock("x"), lambda _: Dispatch()) == ""
     print(framework)

@@ -1,10 +1,11 @@
-"""A decorated function that returns a stream."""
+"""A decorated function that returns a stream or a future, whose work would run without the lock."""
 
 import asyncio
 import io
 import itertools
 import tempfile
 import wsgiref.util
+from concurrent.futures import Future
 from unittest import mock
 
 import pytest
@@ -27,15 +28,13 @@ class Completion:
         yield "word"
 
 
-def stream_warnings(caplog):
-    return [each for each in caplog.messages if "returned a generator" in each]
-
-
-def warns(result, caplog):
-    caplog.clear()
-    redlatch._log._logged.clear()
-    assert redlatch.lock("job")(lambda: result)() is result
-    return any("docs/python/streams.md" in each for each in stream_warnings(caplog))
+def is_rejected(result):
+    try:
+        assert redlatch.lock("job")(lambda: result)() is result
+    except TypeError as error:
+        assert "would run without the lock" in str(error)
+        return True
+    return False
 
 
 @pytest.fixture
@@ -57,31 +56,52 @@ def responses(django_http):
     return flask.Response, StreamingResponse, django_http.StreamingHttpResponse
 
 
-def test_each_function_warns_once_and_its_stream_is_untouched(caplog):
-    @redlatch.lock("chats/{tenant}", slots=2)
-    def chat(tenant):
-        return rows()
+class Deferred:
+    """Has the method by which Twisted's class is recognized."""
 
-    @redlatch.lock_all(["a", "b"])
-    async def download():
-        return rows_async()
-
-    for tenant in range(2):
-        assert list(chat(tenant)) == ["row"]
-        asyncio.run(download())
-    first, second = stream_warnings(caplog)
-    assert "chat returned" in first and "download returned" in second
+    def addCallbacks(self):
+        pass
 
 
-def test_function_that_is_decorated_for_each_call_warns_once(caplog):
-    for tenant in range(2):
-        redlatch.lock(f"chats/{tenant}")(lambda: rows())()
-    assert len(stream_warnings(caplog)) == 1
+def finished_future():
+    future = Future()
+    future.set_result(None)
+    return future
 
 
-def test_once_says_that_the_job_is_recorded_first(caplog):
-    redlatch.once("export", every=3600)(lambda: rows())()
-    assert "runs after the job is recorded as done" in stream_warnings(caplog)[0]
+RESULTS = {
+    "generator": (rows, "return finished data"),
+    "async_generator": (rows_async, "docs/python/streams.md"),
+    "coroutine": (lambda: asyncio.sleep(0), "await it"),
+    "Future": (Future, "wait for it"),
+    "finished Future": (finished_future, "wait for it"),
+    "Deferred": (Deferred, "wait for it"),
+}
+
+
+@pytest.mark.parametrize("kind", RESULTS)
+def test_unfinished_result_is_rejected_and_fails_its_job(kind):
+    new_result, remedy = RESULTS[kind]
+
+    async def new_result_async():
+        return new_result()
+
+    decorators = redlatch.lock("job"), redlatch.lock_all(["job"]), redlatch.once("job", every=3600)
+    for decorate in decorators:
+        with pytest.raises(TypeError, match=remedy):
+            decorate(lambda: new_result())()
+        with pytest.raises(TypeError, match=remedy):
+            asyncio.run(decorate(new_result_async)())
+    assert redlatch.who("job").state == "free"
+
+
+def test_returned_task_is_rejected():
+    @redlatch.lock("job")
+    async def start():
+        return asyncio.create_task(asyncio.sleep(0))
+
+    with pytest.raises(TypeError, match="the returned Task"):
+        asyncio.run(start())
 
 
 def test_generator_function_is_referred_to_the_recipe():
@@ -89,15 +109,15 @@ def test_generator_function_is_referred_to_the_recipe():
         redlatch.lock("job")(rows)
 
 
-def test_streaming_responses_warn(responses, caplog):
+def test_streaming_responses_are_rejected(responses):
     bodies = rows(), rows_async(), Completion(), map(str, rows()), itertools.chain("a", rows())
     for response, body in itertools.product(responses, bodies):
         subclass = type("EventStream", (response,), {})
         for result in response(body), subclass(body), (response(body), 200):
-            assert warns(result, caplog), (response, body)
+            assert is_rejected(result), (response, body)
 
 
-def test_responses_with_finished_data_do_not_warn(responses, caplog):
+def test_responses_with_finished_data_are_accepted(responses):
     from django.core.files.base import ContentFile
 
     with tempfile.NamedTemporaryFile() as named, tempfile.SpooledTemporaryFile() as spooled:
@@ -105,10 +125,10 @@ def test_responses_with_finished_data_do_not_warn(responses, caplog):
         readers = wsgiref.util.FileWrapper(named), ContentFile(b"a").chunks()
         data = "text", b"bytes", ["row"], ("row",), iter(["row"]), {1: "row"}.values()
         for response, body in itertools.product(responses, [*files, *readers, *data]):
-            assert not warns(response(body), caplog), (response, body)
+            assert not is_rejected(response(body)), (response, body)
 
 
-def test_ordinary_responses_do_not_warn(django_http, caplog):
+def test_ordinary_responses_are_accepted(django_http):
     import flask
     from starlette import responses
 
@@ -125,10 +145,10 @@ def test_ordinary_responses_do_not_warn(django_http, caplog):
             responses.FileResponse(__file__),
             mock.Mock(spec=responses.StreamingResponse),
         ]
-    assert [result for result in results if warns(result, caplog)] == []
+    assert [result for result in results if is_rejected(result)] == []
 
 
-def test_middleware_that_passes_on_a_finished_response_does_not_warn(caplog):
+def test_middleware_that_passes_on_a_finished_response_is_accepted():
     from starlette.middleware.base import BaseHTTPMiddleware
     from starlette.responses import PlainTextResponse
 
@@ -140,23 +160,16 @@ def test_middleware_that_passes_on_a_finished_response_does_not_warn(caplog):
     send = mock.AsyncMock()
     asyncio.run(app({"type": "http"}, mock.AsyncMock(), send))
     assert b"".join(call.args[0].get("body", b"") for call in send.await_args_list) == b"done"
-    assert stream_warnings(caplog) == []
 
 
-def test_other_results_do_not_warn(caplog):
+def test_other_results_are_accepted():
     ended = rows()
     ended.close()
     odd_module = type("Proxy", (), {"__module__": []})()
+    awaitable_row = type("Row", (), {"__await__": rows})()
+    assert not is_rejected(awaitable_row)
     results = None, 0, "", (), ((),), [1], {}, range(3), iter([1]), rows, type, ended, odd_module
-    assert [result for result in results if warns(result, caplog)] == []
-
-
-def test_result_that_cannot_be_examined_is_returned(caplog):
-    class Opaque(type):
-        def __getattribute__(cls, name):
-            raise RuntimeError(name)
-
-    assert not warns(Opaque("Result", (), {})(), caplog)
+    assert [result for result in results if is_rejected(result)] == []
 
 
 def test_lazy_result_is_not_evaluated():

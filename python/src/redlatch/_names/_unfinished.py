@@ -25,15 +25,18 @@ _FILE_MODULES = (
 )
 
 
+def is_future(result: object) -> bool:
+    """Report whether result is a future of any library, or a Deferred of Twisted.
+
+    A finished one counts too, so that the answer does not depend on timing. Being awaitable is not
+    enough, because some clients and database rows are.
+    """
+    kind = type(result)
+    return hasattr(kind, "add_done_callback") or hasattr(kind, "addCallbacks")
+
+
 def is_stream(result: Any) -> bool:
     """Report whether result is a generator, or a response whose body has yet to be produced."""
-    try:
-        return _is_stream(result)
-    except Exception:  # the function has succeeded, and a warning must not turn that into a failure
-        return False
-
-
-def _is_stream(result: Any) -> bool:
     if type(result) is tuple and result:
         result = result[0]  # a view of Flask can return (body, status)
     kind = type(result)
