@@ -296,3 +296,28 @@ func TestDoReportsAReleaseByClose(t *testing.T) {
 		}
 	})
 }
+
+func TestNewRequiresTheNamespaceOfTheEnvironment(t *testing.T) {
+	for _, test := range []struct {
+		variable, prefix string
+		wantErr          bool
+	}{
+		{"shop", "", true},
+		{"shop", "shop", true},
+		{"shop", "orders/", true},
+		{"shop", "shop/", false},
+		{"shop", "shop/orders/", false},
+		{`"shop"` + "\r", "shop/", false}, // as an environment file can leave it
+		{"", "", false},
+	} {
+		t.Setenv("REDLATCH_NAMESPACE", test.variable)
+		locks, err := redlatch.New(memstore.New(), redlatch.Config{Prefix: test.prefix})
+		if err == nil {
+			_ = locks.Close(t.Context())
+		}
+		hasRemedy := errors.Is(err, redlatch.ErrInvalid) && strings.Contains(err.Error(), `begin Prefix with "shop/"`)
+		if (err != nil) != test.wantErr || hasRemedy != test.wantErr {
+			t.Errorf("%+v: err = %v", test, err)
+		}
+	}
+}
