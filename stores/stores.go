@@ -23,7 +23,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -85,11 +84,8 @@ func Open(ctx context.Context, url string, o Options) (*Store, error) {
 		return nil, opener.InvalidURL(err)
 	}
 	if len(variables) > 0 && input.Uninterpreted.MatchString(storeurl.Bare(url)) {
-		warn := o.OnWarning
-		if warn == nil {
-			warn = func(message string) { slog.Warn("redlatch: " + message) }
-		}
-		warn("the store URL from the environment seems to include a comment or an unexpanded variable, and may select the wrong locks")
+		return nil, opener.InvalidURL(errors.New("its variable has a comment or an unexpanded variable, " +
+			"and so may select the wrong locks: stop the programs, and correct it on every host"))
 	}
 	var store *Store
 	if open := registeredFor(input.Value(url)); open != nil {

@@ -38,6 +38,16 @@ func Parse(s string) (d time.Duration, warning string, err error) {
 	return d, "", nil
 }
 
+// ParseTTL is like Parse, for the TTL of a renewed lock. It rejects a bare number that was probably
+// meant as milliseconds, with which a crashed host would keep its lock for hours.
+func ParseTTL(s string) (time.Duration, error) {
+	d, warning, err := Parse(s)
+	if warning != "" {
+		return 0, fmt.Errorf("%[1]s looks like milliseconds, but a number is read as seconds: write %[1]sms, or %[1]ss if you mean %[2]s", s, Format(d))
+	}
+	return d, err
+}
+
 // number parses digits with an optional decimal point. ParseFloat alone would also accept 1e9 and
 // inf.
 func number(s string) (float64, error) {

@@ -77,7 +77,7 @@ func TestExitCodes(t *testing.T) {
 		{"no such file", 127, "run a -- " + dir + "/none", "no such file"},
 		{"no such command", 127, "run a -- no-such-command-here", "command not found in PATH"},
 		{"time limit", 124, "run --max-runtime 0.1 a -- sleep 100", "--max-runtime"},
-		{"a number that looks like another unit", 0, "run --ttl 5000 a -- true", "5000 is read as seconds (1h23m)"},
+		{"a number that looks like another unit", 0, "run --wait 5000 a -- true", "5000 is read as seconds (1h23m)"},
 	} {
 		t.Run(c.why, func(t *testing.T) {
 			args := strings.Split(c.args, " ")

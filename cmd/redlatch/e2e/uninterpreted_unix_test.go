@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-const uninterpretedWarning = "seems to include a comment or an unexpanded variable"
+const uninterpretedError = "has a comment or an unexpanded variable"
 
 // systemd and docker run --env-file keep text that a shell removes or replaces.
-func TestUninterpretedSettingIsReportedOnce(t *testing.T) {
+func TestUninterpretedSettingIsRejected(t *testing.T) {
 	t.Parallel()
 	const secret = "hunter2"
 	redis, dir := redisURL(t), t.TempDir()
@@ -26,7 +26,7 @@ func TestUninterpretedSettingIsReportedOnce(t *testing.T) {
 		{variable: "REDLATCH_NAMESPACE=shop-$STAGE", reported: "REDLATCH_NAMESPACE"},
 		{variable: "REDLATCH_NAMESPACE=$(stage)", reported: "REDLATCH_NAMESPACE"},
 		{variable: "REDLATCH_NAMESPACE=shop_$STAGE", reported: "REDLATCH_NAMESPACE"},
-		{variable: "PGOPTIONS=-c search_path=${SCHEMA},public", reported: "PGOPTIONS"},
+		{variable: "PGOPTIONS=-c search_path=${SCHEMA},public", flag: "--store=postgres://127.0.0.1:1/db", reported: "PGOPTIONS"},
 		{variable: "REDLATCH_KEY_TEMPLATE=app:{name} # as in Rails", reported: "REDLATCH_KEY_TEMPLATE"},
 		{variable: "REDLATCH_URL=file:" + dir + "/${APP}", reported: "REDLATCH_URL"},
 		{variable: "REDLATCH_URL=" + redis + "${APP}", reported: "REDLATCH_URL"},
@@ -45,25 +45,16 @@ func TestUninterpretedSettingIsReportedOnce(t *testing.T) {
 				env = append(env, test.variable)
 			}
 			args := strings.Fields(test.flag + " run -q " + rand.Text() + " true")
-			printed := startEnv(t, env, args...).want(0).err.String()
-			wantContains(t, printed, test.reported, uninterpretedWarning)
-			if strings.Count(printed, "\n") != 1 || strings.Contains(printed, secret) {
-				t.Errorf("output = %q, want one line without the value", printed)
+			printed := startEnv(t, env, args...).want(codeConfig).err.String()
+			wantContains(t, printed, test.reported, uninterpretedError, "correct it on every host")
+			if strings.Contains(printed, secret) {
+				t.Errorf("output = %q, want it without the value", printed)
 			}
 		})
 	}
 }
 
-func TestUninterpretedNamespaceIsNotChanged(t *testing.T) {
-	t.Parallel()
-	const namespace = "prod  # ${STAGE}"
-	env := environ(urlVariable+"=file:"+t.TempDir(), "REDLATCH_NAMESPACE="+namespace)
-	if got := startEnv(t, env, "run", "x", "printenv", "REDLATCH_NAMESPACE").want(0).out.String(); got != namespace+"\n" {
-		t.Errorf("namespace = %q, want %q", got, namespace)
-	}
-}
-
-func TestOrdinarySettingIsNotReported(t *testing.T) {
+func TestOrdinarySettingIsAccepted(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ variable, flag string }{
 		{variable: "REDLATCH_NAMESPACE=pr#12"},
@@ -71,18 +62,19 @@ func TestOrdinarySettingIsNotReported(t *testing.T) {
 		{variable: "REDLATCH_NAMESPACE=Outer$Inner HOST$"},
 		{variable: "REDLATCH_KEY_TEMPLATE=lock:{{name}}"},
 		{variable: "REDLATCH_OWNER=worker #1"},
+		{variable: "PGOPTIONS=-c search_path=${SCHEMA}"},
 		{variable: "REDLATCH_URL=" + strings.Replace(redisURL(t), "://", "://default:$(X@", 1)},
 		{variable: "REDLATCH_NAMESPACE=${STAGE}", flag: "--namespace=prod"},
 		{variable: "REDLATCH_URL=file:" + t.TempDir() + "/${APP}", flag: "--store=file:" + t.TempDir()},
 	} {
 		env := environ(urlVariable+"="+redisURL(t), test.variable)
-		if printed := startEnv(t, env, strings.Fields(test.flag+" ls")...).want(0).err.String(); strings.Contains(printed, uninterpretedWarning) {
+		if printed := startEnv(t, env, strings.Fields(test.flag+" ls")...).want(0).err.String(); strings.Contains(printed, uninterpretedError) {
 			t.Errorf("%+v: output = %q", test, printed)
 		}
 	}
 }
 
-// These variables also select the locks, but need no warning.
+// These variables also select the locks, and fail without that check.
 func TestUninterpretedProfileOrFileIsRejected(t *testing.T) {
 	t.Parallel()
 	env := configured(t, "[profile.prod]", urlVariable+"=file:"+t.TempDir())

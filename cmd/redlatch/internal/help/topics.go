@@ -153,8 +153,8 @@ on a case-insensitive file system.`},
 
 	{"durations", "how to write durations", `A duration is a number of seconds (-w 0.25) or a sequence of numbers with units:
 500ms, 30s, 10m, 1h30m, 2d, 1w. A day is 24 hours and a week is 7 days. A number
-above 3600 without a unit causes a warning, because it may have been meant as
-milliseconds.`},
+above 3600 without a unit may have been meant as milliseconds. It is an error
+for the TTL of a renewed lock, and otherwise causes a warning.`},
 
 	{"json", "what --json prints", `With --json, a command prints one document on one line to stdout. Errors go to
 stderr, as does the result of redlatch run, whose stdout belongs to the job.

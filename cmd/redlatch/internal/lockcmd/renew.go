@@ -11,7 +11,6 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -36,7 +35,7 @@ A lease is never shortened, and a lost lock is never reacquired.`,
 		RunE:              func(_ *cobra.Command, args []string) error { return renew(a, args, &o) },
 	}
 	o.changed = cmd.Flags().Changed
-	cmd.Flags().Var(flags.TTL{Duration: o.durationFlag(&o.ttl)}, "ttl", "extend the lease to `DUR` from now (default 30s)")
+	cmd.Flags().Var(o.ttlFlag(), "ttl", "extend the lease to `DUR` from now (default 30s)")
 	help.Group(cmd.Flags(), "Lease", "ttl")
 	return cmd
 }
