@@ -8,16 +8,21 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// pass.sql repeats the simplest case of lease.Queue's rule, and edits the row's JSON as text. A change to
+// the rule or the format must change that statement too. See decisions/0025.
+
 // passResult is the result of pass.sql.
 type passResult struct {
-	released uint64 // the holder's ticket, or 0 if the statement declined
+	declined bool
+	row      row // set if the statement declined
+
+	released uint64 // the former holder's ticket
 	next     string // the ID of the new holder
-	row      row    // if the statement declined
 }
 
 func scanPassResult(scan scan) (res passResult, err error) {
 	res.row, err = scanRow(rejectReadOnly)(func(dest ...any) error {
-		return scan(append([]any{&res.released, &res.next}, dest...)...)
+		return scan(append([]any{&res.declined, &res.released, &res.next}, dest...)...)
 	})
 	return res, err
 }
@@ -38,7 +43,7 @@ func (u *rowUpdate) attemptToPass(ctx context.Context, q querier) error {
 		u.mayHavePassed = u.mayHavePassed || !isRejected(err)
 		return err
 	}
-	if res.released == 0 {
+	if res.declined {
 		if err := u.prepareFrom(res.row, sent, noGuardOpen); err != nil {
 			return err
 		}
@@ -46,6 +51,7 @@ func (u *rowUpdate) attemptToPass(ctx context.Context, q querier) error {
 	}
 	var released result
 	released.Standing = waitlist.Dated(lease.Standing{State: lease.Held, Ticket: res.released}, sent)
+	u.passed = true
 	u.draft = draft{results: []result{released}}
 	s.wake(res.next)
 	return nil
@@ -53,9 +59,10 @@ func (u *rowUpdate) attemptToPass(ctx context.Context, q querier) error {
 
 // finishPass completes an update that has called attemptToPass.
 func (u *rowUpdate) finishPass() []result {
-	if u.draft.record != nil {
-		u.store.committed(u.draft.record)
+	if u.passed {
+		return u.draft.results // the draft has no record
 	}
+	u.store.committed(u.draft.record)
 	if res := &u.draft.results[0]; res.State == lease.Gone && u.mayHavePassed {
 		res.Holder = nil // see leaveOp
 	}

@@ -1,6 +1,6 @@
 -- Passes name $1 from its exclusive holder to an exclusive first waiter. $2 is the start of a queue whose
 -- first claim is the holder's. It returns the holder's ticket and the waiter's ID. In any other case it
--- returns 0, '' and the row. See decisions/0025.
+-- declines, and returns the row. See decisions/0025.
 --
 -- It waits for the row as a holder does in lock.sql, in the queue $3, and then skips a guarded row. It
 -- declines at a stricter isolation level, where a change during that wait would be an error. It notifies
@@ -39,6 +39,6 @@ WITH row_queue AS (
         END AS announced,
         CASE WHEN waiter ->> 'inbox' <> $4 THEN pg_notify(waiter ->> 'inbox', waiter ->> 'id')::text END AS notified
 )
-SELECT coalesce(passed.released, 0), coalesce(passed.id, ''),
+SELECT passed.id IS NULL AS declined, coalesce(passed.released, 0), coalesce(passed.id, ''),
     $1::text, coalesce(l.at, 0), coalesce(l.last, 0), coalesce(l.queue, ''), coalesce(l.xmin::text, ''), {server}
 FROM (SELECT) AS always LEFT JOIN passed ON true LEFT JOIN {table} AS l ON l.name = $1 AND passed.id IS NULL
