@@ -103,20 +103,20 @@ func (s *Store) allFiles() ([]string, error) {
 
 // load returns a name's record with its archived seal, or nil if it has neither. body is that of the
 // file in the lock directory, or nil.
-func (s *Store) load(file, name string) (r *record, body []byte, err error) {
+func (s *Store) load(file string) (r *record, body []byte, err error) {
 	if s.archive.dir == "" {
-		return s.read(file, name)
+		return s.read(file)
 	}
 	_, err = s.top.Lstat(s.marker(file))
 	a := archived{copied: err == nil}
-	r, body, err = s.read(file, name)
+	r, body, err = s.read(file)
 	if err != nil {
 		return nil, nil, err
 	}
 	var kept *record
 	if s.inArchive(file) {
 		err = s.withArchive(func(d *directory) (err error) {
-			kept, a.body, err = d.read(file, name)
+			kept, a.body, err = d.read(file)
 			return err
 		})
 	}

@@ -8,7 +8,6 @@ import (
 	"hash/crc32"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	stored "github.com/redlatch/redlatch/internal/record"
@@ -90,31 +89,20 @@ func (r *record) settle(h host, dead func(string) bool) time.Time {
 func (r *record) needsSync() bool { return r.Queue.Seal().Closed() }
 
 // text encodes the record.
-func (r *record) text() (head, body []byte, err error) {
-	j := recordJSON{Name: r.Name, Boot: r.boot, Anchor: r.anchor.UnixMicro(), Text: r.Text()}
-	body, err = json.Marshal(j)
+func (r *record) text() (head, body []byte, err error) { return r.encode(r.fields()) }
+
+func (r *record) fields() recordJSON {
+	return recordJSON{Name: r.Name, Boot: r.boot, Anchor: r.anchor.UnixMicro(), Text: r.Text()}
+}
+
+// encode is text for a caller that already has the record's fields.
+func (r *record) encode(fields recordJSON) (head, body []byte, err error) {
+	body, err = json.Marshal(fields)
+	if err != nil {
+		return nil, nil, err
+	}
 	body = append(body, '\n')
-	if err == nil && len(j.Claims) > 1 {
-		lastEncoded.Store(&encodedBody{text: string(body), fields: j})
-	}
-	return headOf(r.Queue.Now.UnixMicro(), body), body, err
-}
-
-// lastEncoded is the latest body with several claims that this process encoded. Each waiter of a
-// busy lock reads the file several times, and usually finds that body.
-var lastEncoded atomic.Pointer[encodedBody]
-
-type encodedBody struct {
-	text   string
-	fields recordJSON // never modified
-}
-
-func decodeBody(body []byte) (j recordJSON, err error) {
-	if last := lastEncoded.Load(); last != nil && last.text == string(body) {
-		return last.fields, nil
-	}
-	err = json.Unmarshal(body, &j)
-	return j, err
+	return headOf(r.Queue.Now.UnixMicro(), body), body, nil
 }
 
 func headOf(now int64, body []byte) []byte {
@@ -128,7 +116,7 @@ var errNotLockFile = errors.New("not a redlatch lock file")
 // parse decodes a record and also returns its body. The error wraps lease.ErrNewer if the format is
 // too new. Any invalid part fails the whole file, so that a corrupt file cannot appear to be a free
 // lock.
-func parse(name string, text []byte) (r *record, body []byte, err error) {
+func parse(text []byte, cache *bodyCache) (r *record, body []byte, err error) {
 	const headerFields = 4 // the magic, the format version, the time and the checksum
 	head, body, ok := bytes.Cut(text, []byte("\n"))
 	fields := strings.Split(string(head), " ")
@@ -150,16 +138,13 @@ func parse(name string, text []byte) (r *record, body []byte, err error) {
 	if string(head)+"\n" != string(headOf(now, body)) {
 		return nil, nil, fmt.Errorf("%w: checksum mismatch", stored.ErrBroken)
 	}
-	j, err := decodeBody(body)
+	j, err := cache.decode(body)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", stored.ErrBroken, err)
 	}
-	if j.Name != name && name != "" {
-		return nil, nil, fmt.Errorf("it belongs to the name %q", j.Name)
-	}
-	of, err := j.Record(j.Name, time.UnixMicro(now))
+	decoded, err := j.Record(j.Name, time.UnixMicro(now))
 	if err != nil {
-		return nil, body, err
+		return nil, nil, err
 	}
-	return &record{Record: of, head: string(head), boot: j.Boot, anchor: time.UnixMicro(j.Anchor)}, body, nil
+	return &record{Record: decoded, head: string(head), boot: j.Boot, anchor: time.UnixMicro(j.Anchor)}, body, nil
 }

@@ -47,8 +47,8 @@ func syncDir(root *dirRoot) error {
 
 // peek is load for a caller without the shard's lock. It needs none, because files are replaced
 // atomically.
-func (s *Store) peek(_ context.Context, file, name string) (*record, error) {
-	r, _, err := s.load(file, name)
+func (s *Store) peek(_ context.Context, file, _ string) (*record, error) {
+	r, _, err := s.load(file)
 	return r, err
 }
 

@@ -111,7 +111,7 @@ func syncDir(root *dirRoot) error {
 // being replaced (microsoft/STL#5501), so its absence is confirmed under that lock. If name is ""
 // and the file's name is a hash, the file may belong to any shard.
 func (s *Store) peek(ctx context.Context, file, name string) (*record, error) {
-	r, _, err := s.load(file, name)
+	r, _, err := s.load(file)
 	if name == "" && strings.IndexByte(file, stored.Mark) < 0 {
 		name, _ = url.PathUnescape(file)
 	}
@@ -123,7 +123,7 @@ func (s *Store) peek(ctx context.Context, file, name string) (*record, error) {
 		if err := s.lockShard(ctx, sh); err != nil {
 			return nil, err
 		}
-		r, _, err = s.load(file, name)
+		r, _, err = s.load(file)
 		sh.release()
 	}
 	return r, err

@@ -111,7 +111,7 @@ func (s *Store) sweepNames(from string) string {
 		if s.ctx.Err() != nil || enoughBeforeClose {
 			return file
 		}
-		r, body, err := s.load(file, "")
+		r, body, err := s.load(file)
 		if err != nil || r == nil || !s.needsSweep(r, body) {
 			continue
 		}
