@@ -328,6 +328,26 @@ func TestPatientWaiterOnAPollingClaimIsQueued(t *testing.T) {
 	}
 }
 
+// A release in the same process would not wake a claim that polls.
+func TestSharedClaimIsQueuedBehindALocalHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCrowdedLock(t, 0)
+		held := must(c.l.Lock(t.Context(), "x", redlatch.Options{}))
+		for pid := range 20 {
+			c.join(pid + 1)
+		}
+		before := c.seen.queued.Load()
+		waiter := startLock(t.Context(), c.l, redlatch.Options{MaxWait: time.Second})
+		synctest.Wait()
+		if c.seen.queued.Load() == before {
+			t.Error("the shared claim was not queued")
+		}
+		c.keep(0)
+		mustBe(t, held.Unlock(), nil)
+		mustBe(t, (<-waiter).err, nil)
+	})
+}
+
 // Otherwise its caller would fall back, although the holder may still be running.
 func TestPollerThatHasSeenAHolderReportsNoOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

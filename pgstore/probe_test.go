@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -141,6 +142,30 @@ func TestProbeLeavesNoListenerInATransactionPooler(t *testing.T) {
 		})
 		if channels := listeningChannels(t, s); len(channels) > 0 {
 			t.Errorf("%s: the pooler's session listens on %q", name, channels)
+		}
+	}
+}
+
+// The Store's own statements bypass the pooler, so only the change of the session can reveal it.
+func TestProbeRejectsAConnectionWhoseSessionChanges(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, postgres.URL(), Options{})
+	for _, tt := range []struct {
+		settings string
+		want     error
+	}{
+		{"pool_mode = session", nil},
+		{"pool_mode = transaction\nserver_lifetime = 0", errSharedSession}, // each session is used once
+	} {
+		conn, err := pgx.Connect(t.Context(), postgres.BouncerWith(t, tt.settings))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.checkOwnSession(t.Context(), conn); !errors.Is(err, tt.want) {
+			t.Errorf("with %q, the check returned %v, want %v", tt.settings, err, tt.want)
+		}
+		if err := conn.Close(t.Context()); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -196,6 +196,17 @@ def test_refreshes_do_not_share_a_load_with_the_waiters_of_their_agent(cache):
     asyncio.run(main())
 
 
+def test_load_without_the_lock_stores_its_value_if_the_load_key_is_absent(entry, cache, cut_off):
+    def load():
+        cache.set("redlatch:load:x", cache.get("redlatch:load:x"), 1)
+        cache.now += 1  # the key expires during the load
+        assert cache.get("redlatch:load:x") is None
+        return "during the outage"
+
+    assert entry.get(load, cut_off, on_unavailable="load") == "during the outage"
+    assert entry.get("unexpected", cut_off, on_unavailable="load") == "during the outage"
+
+
 def test_older_load_without_the_lock_keeps_a_refreshed_value(entry, cache, cut_off):
     def load():
         in_thread(entry.refresh, "after the write")
