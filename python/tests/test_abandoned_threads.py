@@ -1,18 +1,15 @@
-"""The warning for a cancellation that releases a lock while a thread continues."""
+"""A canceled task keeps its lock until its call in a thread returns."""
 
 import asyncio
 import sys
 import threading
 from contextlib import suppress
 from dataclasses import dataclass
-from importlib.metadata import version
 
 import pytest
 
 import redlatch
-from support import LONG, lose
-
-WARNING = "thread may still be running"
+from support import LONG, assert_released, is_held, lose, until
 
 
 def in_asgiref(function):
@@ -21,34 +18,52 @@ def in_asgiref(function):
     return sync_to_async(function, thread_sensitive=False)()
 
 
-def in_anyio(function):
-    from starlette.concurrency import run_in_threadpool
+def in_asgiref_shared_thread(function):
+    from asgiref.sync import sync_to_async
 
-    return run_in_threadpool(function)
+    return sync_to_async(function)()
+
+
+def in_anyio(function):
+    from anyio.to_thread import run_sync
+
+    return run_sync(function, abandon_on_cancel=True)
 
 
 def in_gather(function):
     return asyncio.gather(asyncio.to_thread(function))
 
 
-async def cancel_during_thread(view, abandons=True):
-    """Cancel a view while the function that it receives is running in a thread.
+class Work:
+    """A function for a thread, which cancels a task and returns only when the test lets it."""
 
-    If the view abandons the thread, the function returns only after the view has ended.
-    """
+    def __init__(self):
+        self.finish = threading.Event()
 
-    def work():
-        loop.call_soon_threadsafe(task.cancel)
-        if abandons:
-            finish.wait()
+    def __call__(self):
+        self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+        self.finish.wait()
 
-    loop, finish = asyncio.get_running_loop(), threading.Event()
-    task = asyncio.create_task(view(work))
-    try:
-        await asyncio.wait([task])
-    finally:
-        finish.set()  # otherwise the thread would outlast the test's timeout
-    assert task.cancelled()
+    async def cancel(self, coroutine):
+        """Run a coroutine that calls this function, until it has been canceled."""
+        self._task = asyncio.create_task(coroutine)
+        await asyncio.wait([self._task])
+        assert self._task.cancelled()
+
+
+@pytest.fixture
+def work():
+    return Work()
+
+
+def run(main, work):
+    async def finish_afterward():
+        try:
+            await main()
+        finally:
+            work.finish.set()  # asyncio.run waits for the thread
+
+    asyncio.run(finish_afterward())
 
 
 @pytest.mark.parametrize(
@@ -58,50 +73,90 @@ async def cancel_during_thread(view, abandons=True):
         # Before Python 3.11, gather drops the traceback of its task's cancellation.
         *([in_gather] if sys.version_info >= (3, 11) else []),
         pytest.param(in_asgiref, marks=pytest.mark.unix),
+        pytest.param(in_asgiref_shared_thread, marks=pytest.mark.unix),
+        pytest.param(in_anyio, marks=pytest.mark.unix),
     ],
 )
-def test_cancellation_during_a_thread_warns_once(in_thread, caplog):
-    @redlatch.lock("orders/{order_id}")
-    async def pay(order_id, work):
+def test_canceled_task_releases_when_its_thread_returns(in_thread, work, caplog):
+    @redlatch.lock("x", ttl=LONG)
+    async def pay():
         await in_thread(work)
 
-    asyncio.run(cancel_during_thread(lambda work: pay(1, work)))
-    asyncio.run(cancel_during_thread(lambda work: pay(2, work)))
-    [warning] = caplog.messages
-    assert WARNING in warning and "'orders/1'" in warning
-
-
-@pytest.mark.unix
-def test_cancellation_in_anyio_warns_only_if_it_abandons_the_thread(caplog):
-    @redlatch.lock("x")
-    async def pay(work):
-        await in_anyio(work)
-
-    # Since version 4.17, anyio delays the cancellation until the thread's function returns.
-    abandons = [int(part) for part in version("anyio").split(".")[:2]] < [4, 17]
-    asyncio.run(cancel_during_thread(pay, abandons))
-    assert (WARNING in caplog.text) == abandons
-
-
-def test_timeout_inside_the_block_warns(caplog):
     async def main():
-        with pytest.raises(asyncio.TimeoutError):
-            async with redlatch.once("x", every=LONG):
-                await asyncio.wait_for(asyncio.to_thread(finish.wait), 0.05)
-        finish.set()
+        await work.cancel(pay())
+        with pytest.raises(redlatch.LockHeld):
+            await redlatch.acquire_async("x", wait=0.05)
 
-    finish = threading.Event()
-    asyncio.run(main())
-    assert WARNING in caplog.text
-
-
-def test_lock_inside_the_thread_does_not_warn(caplog):
-    asyncio.run(cancel_during_thread(lambda work: asyncio.to_thread(redlatch.lock("x")(work))))
+    run(main, work)
+    assert_released("x")
     assert not caplog.text
 
 
+@pytest.mark.parametrize("reentrant", [False, True])
+def test_task_can_wait_for_the_lock_that_it_left_to_a_thread(reentrant, work):
+    async def attempt():
+        with suppress(asyncio.CancelledError):
+            async with redlatch.lock("x", ttl=LONG) as first:
+                await asyncio.to_thread(work)
+        threading.Thread(target=finish_for_waiter).start()
+        async with redlatch.lock("x", reentrant=reentrant) as second:
+            assert work.finish.is_set() and second.fence > first.fence
+        raise asyncio.CancelledError
+
+    def finish_for_waiter():
+        until(lambda: redlatch.who("x").waiters or work.finish.is_set())
+        work.finish.set()
+
+    run(lambda: work.cancel(attempt()), work)
+
+
+def test_job_fails_after_its_thread_even_if_the_cancellation_is_converted(work):
+    async def job():
+        with suppress(KeyError):
+            async with redlatch.once("x", every=LONG, ttl=LONG):
+                try:
+                    await asyncio.to_thread(work)
+                except asyncio.CancelledError:
+                    raise KeyError from None
+        with pytest.raises(redlatch.LockHeld):
+            await redlatch.acquire_async("x", wait=0.05)
+        raise asyncio.CancelledError
+
+    run(lambda: work.cancel(job()), work)
+    with redlatch.once("x", every=LONG, wait=120):
+        assert work.finish.is_set()
+
+
+def test_thread_from_before_the_block_does_not_keep_the_lock(work):
+    async def view():
+        try:
+            await asyncio.to_thread(work)
+        except asyncio.CancelledError:
+            async with redlatch.lock("x", ttl=LONG):
+                raise
+
+    async def main():
+        await work.cancel(view())
+        assert not is_held("x")
+
+    run(main, work)
+
+
+def test_reentered_lock_outlasts_its_outer_block(work):
+    async def view():
+        async with redlatch.lock("x", ttl=LONG):
+            with suppress(asyncio.CancelledError):
+                async with redlatch.lock("x", reentrant=True):
+                    await asyncio.to_thread(work)
+        assert is_held("x")
+        raise asyncio.CancelledError
+
+    run(lambda: work.cancel(view()), work)
+    assert_released("x")
+
+
 @pytest.mark.parametrize("error", [KeyError, TimeoutError])
-def test_thread_that_has_ended_does_not_warn(error, caplog):
+def test_failed_call_releases_at_once(error):
     def fail():
         raise error
 
@@ -109,34 +164,31 @@ def test_thread_that_has_ended_does_not_warn(error, caplog):
         with pytest.raises((error, asyncio.TimeoutError)):
             async with redlatch.lock("x"):
                 await asyncio.to_thread(fail)
+        assert not is_held("x")
 
     asyncio.run(main())
-    assert not caplog.text
 
 
-def test_cancellation_after_a_thread_does_not_warn(caplog):
+def test_cancellation_after_a_thread_releases_at_once():
     async def main():
         with suppress(asyncio.CancelledError):
             async with redlatch.lock("x"):
                 await asyncio.to_thread(str)
                 asyncio.current_task().cancel()
                 await asyncio.sleep(LONG)
+        assert not is_held("x")
 
     asyncio.run(main())
-    assert not caplog.text
 
 
-def test_loss_is_not_reported_as_a_release(caplog):
+def test_loss_is_raised_while_the_thread_runs(work):
     async def main():
         with pytest.raises(redlatch.LockLost):
             async with redlatch.lock("x") as held:
                 lose(held)
-                await asyncio.to_thread(finish.wait)
-        finish.set()
+                await asyncio.to_thread(work.finish.wait)
 
-    finish = threading.Event()
-    asyncio.run(main())
-    assert WARNING not in caplog.text
+    run(main, work)
 
 
 def test_unhashable_timeout_reaches_the_caller():
@@ -151,21 +203,3 @@ def test_unhashable_timeout_reaches_the_caller():
         assert (await redlatch.who_async("x")).state == "free"
 
     asyncio.run(main())
-
-
-def test_block_that_releases_nothing_does_not_warn(caplog):
-    async def released_early(work):
-        async with redlatch.lock("x") as held:
-            await held.release_async()
-            await asyncio.to_thread(work)
-
-    async def reentered(work):
-        async with redlatch.lock("x", reentrant=True):
-            with suppress(asyncio.CancelledError):
-                async with redlatch.lock("x", reentrant=True):
-                    await asyncio.to_thread(work)
-        raise asyncio.CancelledError
-
-    asyncio.run(cancel_during_thread(released_early))
-    asyncio.run(cancel_during_thread(reentered))
-    assert not caplog.text

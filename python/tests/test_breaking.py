@@ -46,7 +46,7 @@ async def main():
 asyncio.run(main())
 """
 SYNC_HOLDER = f"""
-with redlatch.lock({NAME!r}):
+with redlatch.lock({NAME!r}, on_lost="warn"):
     while True:
         note("stuck")
         time.sleep(0.01)

@@ -1,16 +1,17 @@
 """The loop that campaigns for leadership, and the repeated stopping of work, in virtual time."""
 
 import asyncio
+import contextlib
 import itertools
 import random
-import threading
+import sys
 
 import pytest
 
 import redlatch
 from redlatch._agent._blocking import STOP_INTERVAL
-from redlatch._holds import _stop
-from redlatch._system import _platform
+from redlatch._holds import _interrupt
+from redlatch._system import _tracing
 from scripted import NEVER, error, near, ok
 
 OUTAGE = error("unavailable", outage=True)
@@ -34,7 +35,7 @@ class StopAt:
 
 def elect(lead, **options):
     """Campaign without the handler of an interrupt."""
-    return redlatch.elect("x", lead, on_lost=lambda _: None, **options)
+    return redlatch.elect("x", lead, on_lost="warn", **options)
 
 
 def intervals(times):
@@ -274,51 +275,22 @@ def test_cancellations_end_with_the_block(agent):
     agent.run(main())
 
 
-@pytest.fixture
-def interrupter(agent, monkeypatch):
-    """An Interrupter in its block. It has no signal handler, and records its signals' times."""
-    assert threading.current_thread() is threading.main_thread()
-    monkeypatch.setattr("signal.getsignal", lambda _: _stop._Handler(None))
-    monkeypatch.setattr(_platform, "interrupt_signal", lambda: (0, None))
-    block = _stop.Interrupter()
-    block.entered = True
-    return block
-
-
 @pytest.mark.parametrize(
     ("is_handled", "pauses"), [(True, [0.05] * 7), (False, [0.05, 0.1, 0.2, 0.4, 0.8, 1, 1])]
 )
-def test_signals_slow_down_only_while_they_are_not_handled(agent, interrupter, is_handled, pauses):
+def test_signals_slow_down_only_while_they_are_not_handled(agent, is_handled, pauses, monkeypatch):
     times = []
 
-    def send():
+    def send(handler, interrupter):
         times.append(agent.elapsed)
         if is_handled:
-            with pytest.raises(_stop.Interrupted):
-                interrupter._handler(0, None)
+            with contextlib.suppress(_interrupt.Interrupted):
+                interrupter.on_signal(sys._getframe())
         interrupter.finished = len(times) == 8
 
-    interrupter._send_signal = send
-    interrupter.fire()
-    agent.run_threads()
+    monkeypatch.setattr(_interrupt._Handler, "send", send)
+    monkeypatch.setattr(_tracing, "watch", lambda *_: None)
+    agent.reply("check", error("lost"))
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x"):
+        agent.run_threads()
     assert intervals(times) == near(pauses)
-    assert not interrupter._handler.lost
-
-
-def test_handler_interrupts_only_a_running_block_that_is_not_cleaning_up(agent, interrupter):
-    handler = interrupter._handler
-    handler.lost.append(interrupter)
-    interrupter.entered = False
-    handler(0, None)
-    interrupter.entered = True
-    with pytest.raises(_stop.Interrupted) as cleanup:
-        handler(0, None)
-    agent.advance(_stop.CLEANUP_TIME - 0.25)
-    handler(0, None)
-    agent.advance(0.25)
-    with pytest.raises(_stop.Interrupted):
-        handler(0, None)
-    assert interrupter.caused(cleanup.value)
-    agent.advance(_stop.CLEANUP_TIME)
-    interrupter.finished = True
-    handler(0, None)

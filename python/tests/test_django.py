@@ -15,7 +15,7 @@ import recipes
 import redlatch
 import shop
 from recipes import running, serving
-from support import until
+from support import NO_INTERRUPTS, until
 
 SETTINGS = """
 from settings import *
@@ -154,6 +154,7 @@ def test_view_ships_once_across_a_redis_restart(
     settings = {"NAME": options.pop("dbname"), "OPTIONS": options, "ATOMIC_REQUESTS": True}
     settings["ENGINE"] = "django.db.backends.postgresql"
     recipes.append("project_settings.py", f"DATABASES['default'] = {settings!r}")
+    recipes.append("project_settings.py", NO_INTERRUPTS)
     monkeypatch.setenv("LOCKS_URL", restartable_redis.url)
     database = psycopg.connect(postgres_url, autocommit=True)
     with database, ThreadPoolExecutor(2) as pool, serving(SERVER) as port:

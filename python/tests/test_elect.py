@@ -14,10 +14,7 @@ import pytest
 
 import redlatch
 from redlatch._holds import _elect, _stop
-from support import LONG, WINDOWS, command, is_held, kill_agent, lose, until
-
-# Windows cannot interrupt a leader, which is the default on the main thread.
-ON_LOST = {"on_lost": lambda held: None} if WINDOWS else {}
+from support import LONG, command, is_held, kill_agent, lose, until
 
 CANDIDATE = """
     def lead(held):
@@ -49,7 +46,7 @@ def test_resign_stops_the_leader_and_elects_the_next(start):
 @pytest.mark.parametrize("default_store", ["files", "redis"], indirect=True)
 def test_hung_leader_is_replaced_without_automatic_renewal(start):
     source = CANDIDATE.replace("lead)", "lead, ttl=3, auto_renew=False)")
-    first = start(source.replace("lead, ttl", "lead, on_lost=lambda _: None, ttl"))  # it stays hung
+    first = start(source.replace("lead, ttl", "lead, on_lost='warn', ttl"))  # it stays hung
     fence = int(first.read().split()[1])
     second = start(source)
     assert int(second.read().split()[1]) > fence
@@ -106,7 +103,7 @@ def test_leaders_own_error_ends_the_campaign(error, caplog):
         raise error("about another lock")
 
     with pytest.raises(error, match="another lock"):
-        redlatch.elect("x", lead, **ON_LOST)
+        redlatch.elect("x", lead)
     assert not is_held("x")
     assert "the campaign for 'x' has ended" in caplog.text
 
@@ -167,7 +164,7 @@ def test_campaign_survives_the_agents_exit_during_a_guard(monkeypatch):
                 raise ExceptionGroup("as a TaskGroup does", [error]) from None  # noqa: F821
             raise
 
-    redlatch.elect("x", lead, **ON_LOST)
+    redlatch.elect("x", lead)
     assert len(terms) == 2
 
 
@@ -182,7 +179,7 @@ def test_unreachable_store_is_logged_once(caplog, capfd, monkeypatch, restartabl
             restartable_redis.restart()
 
     monkeypatch.setattr(_elect._Campaign, "_back_off", restart_after_three_failures)
-    assert redlatch.elect("x", lambda held: "led", **ON_LOST) == "led"
+    assert redlatch.elect("x", lambda held: "led") == "led"
     [record] = caplog.records
     assert record.levelname == "WARNING" and record.getMessage().startswith("cannot campaign")
     assert not capfd.readouterr().err
@@ -243,7 +240,7 @@ def test_close_ends_the_campaign(caplog):
 
 def test_coroutine_needs_elect_async():
     with pytest.raises(TypeError, match="elect_async"):
-        redlatch.elect("x", lambda held: asyncio.sleep(0), **ON_LOST)
+        redlatch.elect("x", lambda held: asyncio.sleep(0))
 
 
 class Bot:
@@ -378,7 +375,7 @@ def test_repeated_cancellation_spares_an_older_task(wrap, monkeypatch):
         older.append(asyncio.create_task(shutdown.wait()))
         await end_first_term(lead, ready)
         await cleaning.wait()
-        await asyncio.sleep(2 * _stop._INTERVAL)  # the loop runs the repetition's timer first
+        await asyncio.sleep(2 * _stop.INTERVAL)  # the loop runs the repetition's timer first
         shutdown.set()
         await asyncio.wait([*older, *tasks])
         assert not older[0].cancelled()

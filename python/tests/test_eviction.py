@@ -68,7 +68,7 @@ def test_waiter_warns_of_a_new_risk(cache, private_redis_url, caplog, name):
 
 def test_loss_names_eviction(cache, private_redis_url, name):
     def names_eviction():
-        with pytest.raises(redlatch.LockLost) as caught, client.lock(name, ttl=600):
+        with pytest.raises(redlatch.LockLost) as caught, client.lock(name, ttl=600, on_lost="warn"):
             cache.config_set("maxmemory", 1)  # evicts much faster than filling the server
             until(lambda: not cache.exists(f"lock:{name}"))
             cache.config_set("maxmemory", "8mb")

@@ -38,6 +38,7 @@ def test_cache():
 BUYER = """
 sys.path.insert(0, {examples!r})
 import flashsale, redis
+exec(NO_INTERRUPTS)
 
 def stop(point):
     if point == {point!r}:

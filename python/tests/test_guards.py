@@ -63,7 +63,7 @@ def test_killed_and_stale_buyers_sell_exactly_the_stock(server, name, start):
         left = 1
         while left:
             try:
-                with redlatch.lock({name!r}, ttl=LONG) as held:
+                with redlatch.lock({name!r}, ttl=LONG, on_lost="warn") as held:
                     left = int(held.guard("return redis.call('GET', KEYS[1])", keys))
                     if left == %d:
                         say("deciding")

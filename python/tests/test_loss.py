@@ -1,7 +1,6 @@
 """What happens to synchronous work when its lock is lost."""
 
 import queue
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -30,7 +29,7 @@ def test_interrupt_unwinds_the_block(start: Start, work: str) -> None:
     child = start(f"""
         import _thread
         try:
-            with redlatch.lock("x", ttl=LONG, on_lost="interrupt") as held:
+            with redlatch.lock("x", ttl=LONG) as held:
                 try:
                     _thread.start_new_thread(lose, (held,))
                     {work}
@@ -57,14 +56,14 @@ def test_interrupt_ends_a_postgresql_query(start, postgres_url):
         connection = psycopg.connect({postgres_url!r})
         pid = connection.info.backend_pid
         try:
-            with redlatch.lock("x", ttl=LONG, on_lost="interrupt") as held:
+            with redlatch.lock("x", ttl=LONG) as held:
                 _thread.start_new_thread(lose_during_query, (held,))
                 connection.execute("select pg_sleep(%s)", [LONG])
         except redlatch.LockLost:
-            connection.cancel()
-            say("lost")
+            connection.rollback()
+            say(*connection.execute("select 'usable'").fetchone())
     """)
-    assert child.finish() == ["lost"]
+    assert child.finish() == ["usable"]
 
 
 @pytest.mark.parametrize("victim", ["inner", "outer"])
@@ -73,9 +72,9 @@ def test_nested_interrupt_ends_the_block_that_lost_its_lock(start: Start, victim
     child = start(f"""
         import _thread
         try:
-            with redlatch.lock("outer", ttl=LONG, on_lost="interrupt") as outer:
+            with redlatch.lock("outer", ttl=LONG) as outer:
                 try:
-                    with redlatch.lock("inner", ttl=LONG, on_lost="interrupt") as inner:
+                    with redlatch.lock("inner", ttl=LONG) as inner:
                         _thread.start_new_thread(lose, ({victim},))
                         time.sleep(LONG)
                 except redlatch.LockLost as error:
@@ -92,16 +91,10 @@ def test_nested_interrupt_ends_the_block_that_lost_its_lock(start: Start, victim
 def test_interrupt_keeps_the_programs_signal_handler(start: Start) -> None:
     child = start("""
         signal.signal(signal.SIGURG, lambda *_: say("handled"))
-        with redlatch.lock("x", on_lost="interrupt"):
+        with redlatch.lock("x"):
             signal.raise_signal(signal.SIGURG)
     """)
     assert child.finish() == ["handled"]
-
-
-@pytest.mark.unix
-def test_interrupt_is_rejected_off_the_main_thread() -> None:
-    with ThreadPoolExecutor() as pool, pytest.raises(ValueError, match="main thread"):
-        pool.submit(redlatch.lock("x", on_lost="interrupt").__enter__).result()
 
 
 def test_kill_stops_a_call_that_holds_the_gil(start: Start) -> None:

@@ -50,7 +50,7 @@ def test_release_reports_a_loss_that_another_thread_is_logging(monkeypatch):
 
     monkeypatch.setattr("redlatch._holds._state._log.warning", log_slowly)
     redlatch.configure(on_event=events.append)
-    with pytest.raises(redlatch.LockLost), redlatch.lock("x") as held:
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x", on_lost="warn") as held:
         lose(held)
         logging_began.wait()
     block_ended.set()

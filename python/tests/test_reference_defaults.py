@@ -7,6 +7,7 @@ observes the result and returns it in the docstring's words.
 import inspect
 import json
 import sqlite3
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 
@@ -247,9 +248,11 @@ def stale():
     return "0"
 
 
-@probe("elect", "on_lost")
-def elect_on_lost():
-    return f'`"{redlatch.elect("x", lambda held: held._hold.claim.on_lost)}"` on the main thread'
+@probe("lock", "on_lost")
+def on_lost():
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x", max_hold=0.05):
+        time.sleep(LONG)
+    return '`"interrupt"`'
 
 
 @probe("Client", "url")

@@ -169,7 +169,7 @@ def test_swallowed_interrupt_is_repeated_and_cleanup_completes(start: Start) -> 
         import _thread, contextlib
         redlatch._holds._stop.CLEANUP_TIME = LONG
         try:
-            with redlatch.lock("x", ttl=LONG, on_lost="interrupt") as held:
+            with redlatch.lock("x", ttl=LONG) as held:
                 try:
                     with contextlib.suppress(BaseException):
                         _thread.start_new_thread(lose, (held,))

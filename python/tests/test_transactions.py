@@ -241,7 +241,7 @@ def test_slot_shares_its_row_with_earlier_releases(sqlite_path, write):
             return connection.execute(_fence.GUARD.replace("%s", "?"), row).rowcount == 1
 
     for slot, write_later in ("a", write), ("b", write_as_v04):
-        job = redlatch.once("payment", slot=slot, ttl=LONG)
+        job = redlatch.once("payment", slot=slot, ttl=LONG, on_lost="warn")
         with pytest.raises(redlatch.LockLost, match="a later holder"), job as stale:
             displace(f"payment@{slot}")
             with redlatch.Client() as other, other.once("payment", slot=slot) as later:

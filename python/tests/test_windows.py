@@ -303,14 +303,6 @@ def test_no_resource_warnings(start):
     assert start(source, "-Xdev", "-Werror", stderr=subprocess.STDOUT).finish() == []
 
 
-def test_interrupt_is_rejected_with_the_alternative():
-    with pytest.raises(ValueError, match="on_lost='kill'"), redlatch.lock("x", on_lost="interrupt"):
-        pytest.fail("the block ran")
-    with pytest.raises(ValueError, match="on_lost='kill'"):
-        redlatch.elect("x", lambda held: pytest.fail("the leader ran"))
-    assert redlatch.elect("x", lambda held: "led", on_lost="kill") == "led"
-
-
 def test_clock_is_the_performance_counter():
     assert time.get_clock_info("perf_counter").implementation == "QueryPerformanceCounter()"
     assert time.perf_counter() <= redlatch._system._platform.now() <= time.perf_counter()

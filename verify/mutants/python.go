@@ -46,7 +46,7 @@ var pythonMutants = []Mutant{
 	{
 		Name: "a swallowed cancellation is not repeated",
 		File: "python/src/redlatch/_holds/_stop.py", Func: "Canceller._cancel",
-		Old: "task.get_loop().call_later(_INTERVAL, self._cancel)", New: "pass",
+		Old: "task.get_loop().call_later(INTERVAL, self._cancel)", New: "pass",
 		Pytest: "test_campaign.py::test_swallowed_cancellation_is_repeated_at_once",
 	},
 	{
@@ -54,6 +54,30 @@ var pythonMutants = []Mutant{
 		File: "python/src/redlatch/_holds/_stop.py", Func: "Stopper.due",
 		Old: " or _platform.now() - self._raised_at >= CLEANUP_TIME", New: "",
 		Pytest: "test_campaign.py::test_cleanup_gets_three_seconds_from_each_cancellation",
+	},
+
+	// Hazard: A synchronous block continues after a loss, or its interrupt reaches other code.
+	// Safeguard: Its thread raises the interrupt, and only inside the with statement.
+	{
+		Name: "a block is not interrupted by default",
+		File: "python/src/redlatch/_holds/_blocks.py", Func: "Block.__enter__",
+		Old: `(None, "interrupt")`, New: `("interrupt",)`,
+		Pytest: "test_interrupts.py::test_block_is_stopped_by_default",
+	},
+	{
+		Name: "the interrupt is raised outside its with statement",
+		File: "python/src/redlatch/_holds/_interrupt.py", Func: "Interrupter._stack",
+		Old: "self._extent.includes(frame)", New: "True",
+		Pytest: "test_interrupts.py::test_interrupt_stays_in_its_block",
+	},
+
+	// Hazard: A canceled task leaves its work running in a thread.
+	// Safeguard: The lock is released when that call returns.
+	{
+		Name: "a canceled task releases while its thread runs",
+		File: "python/src/redlatch/_holds/_blocks.py", Func: "Block.__aexit__",
+		Old: "error is None or not self._exit_after_threads(error)", New: "True",
+		Pytest: "test_abandoned_threads.py::test_reentered_lock_outlasts_its_outer_block",
 	},
 
 	// Hazard: A wait takes several requests.

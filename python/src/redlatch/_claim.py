@@ -8,7 +8,7 @@ from ._protocol import Message
 
 Duration = float | timedelta
 
-LossAction = Literal["interrupt", "kill"] | Callable[[Any], object] | None
+LossAction = Literal["interrupt", "kill", "warn"] | Callable[[Any], object] | None
 """The on_lost option. A function receives the Held."""
 
 

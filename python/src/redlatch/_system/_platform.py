@@ -23,5 +23,5 @@ BLOCKABLE_SIGNALS = system.BLOCKABLE_SIGNALS
 block_signals = system.block_signals
 unblock_signals = system.unblock_signals
 set_signal_mask = system.set_signal_mask
-interrupt_signal = system.interrupt_signal
+INTERRUPT_SIGNAL = system.INTERRUPT_SIGNAL
 kill_self = system.kill_self

@@ -5,7 +5,6 @@ import _socket
 import os
 import select
 import sys
-import threading
 import time
 from array import array
 from collections.abc import Callable, Iterable
@@ -29,6 +28,9 @@ now: Callable[[], float] = partial(getattr(time, "clock_gettime", float), _CLOCK
 _FAULTS = {_signal.SIGSEGV, _signal.SIGBUS, _signal.SIGFPE, _signal.SIGILL}  # for faulthandler
 BLOCKABLE_SIGNALS: frozenset[int] = frozenset(_signal.valid_signals() - _FAULTS)
 
+# This signal ends a blocking call. It is rarely used, and ignored by default.
+INTERRUPT_SIGNAL: int | None = _signal.SIGURG
+
 # These change the calling thread's mask and return the previous one.
 _ChangeMask = Callable[[Iterable[int]], set[int]]
 block_signals: _ChangeMask = partial(_signal.pthread_sigmask, _signal.SIG_BLOCK)
@@ -41,14 +43,6 @@ _lifelines: dict["Child", tuple[int, object]] = {}  # a descriptor and its ident
 def sleep(seconds: float) -> None:
     """Pause the calling thread or greenlet."""
     select.poll().poll(seconds * 1000)
-
-
-def interrupt_signal() -> tuple[int, Callable[[], None]]:
-    """Return a signal that ends a blocking call, and a function that sends it to this thread.
-
-    SIGURG is rarely used and ignored by default.
-    """
-    return _signal.SIGURG, partial(_signal.pthread_kill, threading.get_ident(), _signal.SIGURG)
 
 
 def kill_self() -> None:

@@ -20,6 +20,7 @@ assert sys.platform == "win32"
 
 SEND_FLAGS = 0
 BLOCKABLE_SIGNALS: frozenset[int] = frozenset()
+INTERRUPT_SIGNAL: int | None = None
 
 _KILLED = 137  # the exit code that the agent uses too, and that a shell reports for SIGKILL
 _SLICE = 0.1  # Ctrl-C interrupts neither select nor a wait for a lock
@@ -49,13 +50,6 @@ def _change_mask(signals: Iterable[int]) -> set[int]:
 
 
 block_signals = unblock_signals = set_signal_mask = _change_mask
-
-
-def interrupt_signal() -> tuple[int, Callable[[], None]]:
-    raise ValueError(
-        "on_lost='interrupt', which is elect's default on the main thread, does not work on "
-        "Windows: use on_lost='kill', a callback or asyncio"
-    )
 
 
 def kill_self() -> None:

@@ -1,0 +1,356 @@
+"""Loses the locks of synchronous blocks, and checks what is interrupted.
+
+It needs only the standard library, so that it runs on every Python. With a number as its argument,
+it interrupts each busy loop that many times.
+"""
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import os
+import queue
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import redlatch
+from redlatch._holds import _stop
+from redlatch._system import _tracing
+
+LONG = 3600
+TRIALS = int(sys.argv[1]) if len(sys.argv) > 1 else 1
+
+_stop.CLEANUP_TIME = LONG
+logging.getLogger("redlatch").setLevel(logging.ERROR)
+names = (f"interrupts/{os.getpid()}/{number}" for number in itertools.count())
+cases = []
+
+
+def case(function):
+    cases.append(function)
+    return function
+
+
+def lock():
+    """Return a block that loses its lock when the test calls lose."""
+    return redlatch.lock(next(names), ttl=LONG)
+
+
+def lose(held):
+    """Report a loss as the hold's watcher does, which is faster than breaking the lock."""
+    held._hold.record_loss(redlatch.LockLost("lost"))
+    for action in held._hold.users[held]:
+        action()
+
+
+def lose_soon(held):
+    threading.Timer(0.001, lose, [held]).start()
+
+
+def work():
+    while True:
+        time.sleep(0.001)
+
+
+def work_while_watched():
+    """Work until the interrupter has had several opportunities."""
+    for _ in range(3):
+        earlier = _tracing._watches.copy()
+        while all(earlier.get(key) is each for key, each in _tracing._watches.copy().items()):
+            time.sleep(0.001)
+
+
+@contextlib.contextmanager
+def raises_lost():
+    try:
+        yield
+    except redlatch.LockLost:
+        return
+    raise AssertionError("the block did not raise LockLost")
+
+
+@case
+def expired_lock():
+    with raises_lost(), redlatch.lock(next(names), max_hold=0.05):
+        work()
+
+
+@case
+def loop_with_a_test():
+    """Python 3.13 skips all handlers for a signal at the end of this loop."""
+    cleaned_up, count = False, 0
+    with raises_lost(), lock() as held:
+        try:
+            lose_soon(held)
+            while count >= 0:
+                count += 1
+        finally:
+            cleaned_up = True
+    assert cleaned_up
+
+
+@case
+def loop_with_a_condition():
+    with raises_lost(), lock() as held:
+        lose_soon(held)
+        for count in itertools.count():
+            if count < 0:
+                break
+
+
+@case
+def comprehension():
+    with raises_lost(), lock() as held:
+        lose_soon(held)
+        [count for count in itertools.count() if count < 0]
+
+
+@case
+def empty_loop():
+    with raises_lost(), lock() as held:
+        lose_soon(held)
+        while True:
+            pass
+
+
+@case
+def inner_statements_are_completed():
+    def step():
+        with mutex:
+            return abs(1)
+
+    mutex = threading.Lock()
+    with raises_lost(), lock() as held:
+        lose_soon(held)
+        while True:
+            step()
+            mutex.acquire()
+            try:
+                abs(1)
+            finally:
+                mutex.release()
+    assert not mutex.locked()
+
+
+@case
+def logging_and_queues_stay_usable():
+    log, items = logging.Logger("busy"), queue.Queue()
+    with open(os.devnull, "w") as stream, ThreadPoolExecutor() as pool:
+        log.addHandler(logging.StreamHandler(stream))
+        with raises_lost(), lock() as held:
+            lose_soon(held)
+            while True:
+                log.warning("step")
+                items.put(1)
+                items.get()
+        pool.submit(lambda: (log.warning("step"), items.put(1))).result()
+
+
+@case
+def block_that_is_ending():
+    with raises_lost(), lock() as held:
+        lose(held)
+    with raises_lost(), lock() as held:
+        lose(held)
+        time.sleep(0)
+    with contextlib.suppress(redlatch.LockLost, KeyError), lock() as held:
+        lose(held)
+        raise KeyError
+
+
+@case
+def no_step_follows_a_blocking_call():
+    def wake():
+        lose(held)
+        while not (_tracing._watches or block._interrupter.finished):
+            time.sleep(0.001)
+        items.put(1)
+
+    block, items, steps = lock(), queue.SimpleQueue(), []
+    with ThreadPoolExecutor() as pool, raises_lost(), block as held:
+        pool.submit(wake)
+        items.get()
+        steps.append("step")
+    assert not steps
+
+
+@case
+def swallowed_interrupt():
+    with raises_lost(), lock() as held:
+        with contextlib.suppress(BaseException):
+            lose(held)
+            work()
+        work()
+
+
+def clean_up(steps):
+    time.sleep(3 * _stop.INTERVAL)
+    steps.append("cleaned up")
+
+
+@case
+def cleanup_in_two_lost_blocks():
+    steps = []
+    with raises_lost(), lock() as outer, lock() as inner:
+        try:
+            lose(inner)
+            work()
+        finally:
+            lose(outer)
+            clean_up(steps)
+    assert steps
+
+
+@case
+def cleanup_after_a_check():
+    steps = []
+    with raises_lost(), lock() as held:
+        try:
+            held._hold.record_loss(redlatch.LockLost("lost"))
+            held.check()
+        finally:
+            lose(held)
+            clean_up(steps)
+    assert steps
+
+
+@case
+def block_in_the_handler_of_an_earlier_loss():
+    try:
+        raise redlatch.LockLost("earlier")
+    except redlatch.LockLost:
+        with raises_lost(), lock() as held:
+            lose(held)
+            work()
+
+
+@contextlib.contextmanager
+def function_wrapper():
+    with lock() as held:
+        yield held
+
+
+@contextlib.contextmanager
+def stack_wrapper():
+    with contextlib.ExitStack() as stack:
+        yield stack.enter_context(lock())
+
+
+class ClassWrapper:
+    def __enter__(self):
+        self.block = lock()
+        return self.block.__enter__()
+
+    def __exit__(self, *error):
+        return self.block.__exit__(*error)
+
+
+@case
+def wrappers():
+    for wrapper in function_wrapper, stack_wrapper, ClassWrapper:
+        with raises_lost(), wrapper() as held:
+            lose(held)
+            work()
+
+
+@case
+def exit_stack():
+    with raises_lost(), contextlib.ExitStack() as stack:
+        [held] = [stack.enter_context(each) for each in [lock()]]
+        lose(held)
+        work()
+
+
+@case
+def code_after_pop_all():
+    with contextlib.ExitStack() as stack:
+        held = stack.enter_context(lock())
+        rest = stack.pop_all()
+        lose(held)
+        work_while_watched()
+    with raises_lost():
+        rest.close()
+
+
+@case
+def code_after_an_explicit_enter():
+    """A pool's thread can enter a block for one request, and then serve another."""
+    for block in lock(), function_wrapper():
+        with contextlib.nullcontext():
+            lose(block.__enter__())
+            work_while_watched()
+        with raises_lost():
+            block.__exit__(None, None, None)
+
+
+@case
+def generator():
+    def steps():
+        with lock() as held:
+            while True:
+                yield held
+
+    each = steps()
+    lose(next(each))
+    work_while_watched()
+    with raises_lost():
+        next(each)
+
+
+@case
+def coroutine():
+    async def holder():
+        with raises_lost(), lock() as held:
+            await holds.put(held)
+            while True:
+                await asyncio.sleep(0)
+
+    async def main():
+        task = asyncio.create_task(holder())
+        lose(await holds.get())
+        work_while_watched()
+        await task
+
+    holds = asyncio.Queue()
+    asyncio.run(main())
+
+
+@case
+def event_loop_in_the_block():
+    async def main(held):
+        lose(held)
+        while True:
+            await asyncio.sleep(0.001)
+
+    with raises_lost(), lock() as held:
+        asyncio.run(main(held))
+
+
+@case
+def tracer_is_restored():
+    def tracer(*_):
+        return None
+
+    sys.settrace(tracer)
+    try:
+        run(empty_loop)
+        assert sys.gettrace() is tracer
+    finally:
+        sys.settrace(None)
+
+
+def run(function):
+    function()
+    while _tracing._watches:
+        time.sleep(0.001)
+
+
+if __name__ == "__main__":
+    with ThreadPoolExecutor(1) as pool:
+        for function in cases:
+            print(function.__name__, flush=True)
+            for _ in range(TRIALS):
+                run(function)
+                pool.submit(run, function).result()
