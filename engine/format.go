@@ -41,9 +41,6 @@ func parse(name string, rec Record) (r *record.Record, err error) {
 		// Expires exceeds the tickets of every deleted record. It matters once the clock is set back.
 		return record.New(name, uint64(max(rec.Expires.UnixMicro(), 0))), nil
 	}
-	if r := lastParsed.Load().copyIfEqual(name, rec.Data); r != nil {
-		return r, nil
-	}
 	var s stored
 	err = json.Unmarshal(rec.Data, &s)
 	switch {
@@ -60,7 +57,6 @@ func parse(name string, rec Record) (r *record.Record, err error) {
 		return nil, &driver.Fault{Kind: driver.Misplaced, Err: fmt.Errorf(
 			"the record of %q: %w; the lock is unavailable until the record is deleted; first make sure that it has no holder", name, err)}
 	}
-	rememberParsed(r, rec.Data)
 	return r, nil
 }
 

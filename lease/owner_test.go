@@ -33,7 +33,7 @@ func TestEachOwnerHasItsOwnText(t *testing.T) {
 	}
 }
 
-// The encoding, the parser and their caches each list the fields of an Owner. This test finds a
+// The encoding, its cache and the parser each list the fields of an Owner. This test finds a
 // field that one of them omits.
 func TestEveryOwnerFieldSurvivesAToken(t *testing.T) {
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[lease.Owner]()) {
@@ -45,7 +45,7 @@ func TestEveryOwnerFieldSurvivesAToken(t *testing.T) {
 		}
 		reflect.ValueOf(&owner).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(samples[i]))
 
-		// The zero Owner fills both caches, and the second round of each Owner reads them.
+		// The zero Owner fills the cache, and the second round of each Owner reads it.
 		for _, want := range []lease.Owner{{}, {}, owner, owner} {
 			token, err := lease.ParseToken(lease.Token{ID: lease.NewID(), Ticket: 1, Owner: want}.String())
 			if err != nil || !reflect.DeepEqual(token.Owner, want) {
