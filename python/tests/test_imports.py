@@ -10,7 +10,16 @@ import pytest
 import redlatch
 
 # The modules that every group may import. They import only each other.
-SHARED = {"_claim", "_errors", "_log", "_protocol", "_status", "_transactions", "_validate"}
+SHARED = {
+    "_claim",
+    "_deferral",
+    "_errors",
+    "_log",
+    "_protocol",
+    "_status",
+    "_transactions",
+    "_validate",
+}
 
 # What each group, or other module at the top level, may import besides itself and SHARED.
 PERMITTED = {

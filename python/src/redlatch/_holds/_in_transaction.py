@@ -1,0 +1,175 @@
+"""Acquires a lock in a Django transaction, which keeps the lock if its holder writes."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from .. import _deferral, _protocol
+from .._agent._blocking import BlockingConnection, run
+from .._agent._connection import OnProbe, Transport
+from .._agent._supervisor import Agent, Supervisor
+from .._claim import Claim
+from .._errors import AlreadyDone, LockHeld, LockLost
+from .._protocol import Message
+from .._system import _platform
+from . import _nesting
+from ._state import Hold
+
+Request = Callable[[Supervisor, Transport, Claim, OnProbe], Awaitable[Hold]]
+
+_ROLLED_BACK: Message = {"failed": True, "reason": "its Django transaction was rolled back"}
+
+
+class Deferral(_deferral.Deferral):
+    """The release of a hold, with the outcome of its latest use."""
+
+    def __init__(self, hold: Hold) -> None:
+        super().__init__(hold.claim.name)
+        self.hold = hold
+        self.claim = hold.claim  # of the latest use
+        self._stops_on_loss = False
+
+    def end_use(self, outcome: Message) -> bool:
+        hold = self.hold
+        if outcome.get("detach") or not super().end_use(outcome):
+            return False
+        continues_after_loss = self.claim.on_lost == "warn" or callable(self.claim.on_lost)
+        if hold.scoped and not continues_after_loss:
+            self._stops_on_loss = True
+        hold.scoped = False
+        hold.caller = None  # only acquire below can share it
+        return True
+
+    def outcome(self) -> Message:
+        """Return the fields of the release."""
+        undoes_success = self.is_rolled_back() and not self._outcome.get("failed")
+        return _ROLLED_BACK if undoes_success else self._outcome
+
+    def is_in_use(self) -> bool:
+        return bool(self.hold.users)
+
+    def confirm(self) -> None:
+        was_detached = self.hold.ended and self.hold.loss is None
+        if self._stops_on_loss and not was_detached:
+            run(self.hold.check(BlockingConnection))
+
+    def release(self) -> None:
+        hold = self.hold
+        if hold.ended or hold.agent.process.inherited:
+            return
+        try:
+            with suppress(LockLost):  # it has been logged
+                run(hold.release(BlockingConnection, self.outcome()))
+        finally:
+            hold.abort()  # it reports the end, and releases if the call was interrupted
+
+
+async def acquire(
+    request: Request, supervisor: Supervisor, transport: Transport, claim: Claim
+) -> Hold:
+    """Return a hold from request, or one that the caller's transactions have kept."""
+    transactions = _deferral.open_transactions()
+    if not transactions or "candidate" in claim.fields:
+        return await request(supervisor, transport, claim, None)
+    deferrals = _deferral.pending(transactions)
+    on_probe = _limit_wait(deferrals, claim)
+    if "cache" in claim.fields:
+        return await request(supervisor, transport, claim, on_probe)
+
+    kept = await _find_kept(await supervisor.agent(transport), transport, claim)
+    if kept is None:
+        _deferral.check_room(deferrals, claim.name)
+        hold = await request(supervisor, transport, claim, on_probe)
+    elif _can_share(kept.hold, claim):
+        hold = _share(kept, claim)
+    else:
+        hold = await _try_beside(kept, request, supervisor, transport, claim)
+
+    # A semaphore's holders overlap, so none of them can expect to see another's writes.
+    is_semaphore = "weight" in hold.grant
+    if not (hold.users or is_semaphore):
+        hold.deferral = hold.deferral or Deferral(hold)
+        hold.deferral.begin_use(transactions)
+    return hold
+
+
+async def _find_kept(agent: Agent, transport: Transport, claim: Claim) -> Deferral | None:
+    """Return the deferred release of the claim's lock, if the caller still holds that lock."""
+    for hold in reversed(_nesting.enclosing(agent, claim)):
+        if isinstance(hold.deferral, Deferral) and hold.deferral.is_idle():
+            try:
+                await hold.check(transport)
+            except LockLost:
+                hold.abort()
+            else:
+                return hold.deferral
+    return None
+
+
+def _limit_wait(deferrals: list[_deferral.Deferral], claim: Claim) -> OnProbe:
+    """Return a periodic check that ends a wait without a limit, if the caller keeps other locks."""
+    wait_ms = claim.fields.get("wait_ms", _protocol.FOREVER)
+    has_limit = wait_ms != _protocol.FOREVER or "max_attempts" in claim.fields
+    if has_limit or not deferrals:
+        return None
+    deadline = _platform.now() + _deferral.MAX_WAIT
+
+    def check() -> None:
+        if _platform.now() >= deadline:
+            error = LockHeld(_deferral.explain_timeout(deferrals, claim.name))
+            error.name = claim.name
+            raise error
+
+    return check
+
+
+def _can_share(hold: Hold, claim: Claim) -> bool:
+    """Report whether a kept lock gives the claim all that a new one would."""
+    kept = hold.claim
+    if not (kept.op == claim.op == "acquire"):
+        return False
+    if "hold_at_least_ms" in kept.fields or "token" in claim.fields:
+        return False
+    if "names" in claim.fields and claim.fields["names"] != kept.fields.get("names"):
+        return False
+    try:
+        return _nesting.reenter([hold], hold.caller, claim) is hold
+    except ValueError:  # the options differ
+        return False
+
+
+def _share(deferral: Deferral, claim: Claim) -> Hold:
+    hold = deferral.hold
+    deferral.claim = claim
+    hold.scoped = claim.op != "acquire"
+    hold.loop, hold.caller = _nesting.identify()
+    return hold
+
+
+async def _try_beside(
+    kept: Deferral, request: Request, supervisor: Supervisor, transport: Transport, claim: Claim
+) -> Hold:
+    """Try once, because a wait for the kept lock could not end. A job may have a new window."""
+    attempt = claim._replace(fields={**claim.fields, "wait_ms": 0})
+    attempt.fields.pop("max_attempts", None)
+    try:
+        return await request(supervisor, transport, attempt, None)
+    except LockHeld as error:
+        fence = error.holder.fence if error.holder else None
+        is_same_job = claim.op == kept.claim.op == "once" and fence == int(kept.hold.grant["fence"])
+        if not is_same_job:
+            error.args = (
+                f"this Django transaction keeps lock {kept.name!r} until its commit, so waiting "
+                f"for {claim.name!r} could deadlock: put each transaction inside its lock, or "
+                "take all of the locks first, with the same options",
+            )
+            raise
+    outcome = kept.outcome()
+    if outcome.get("failed") and not kept.claim.fields.get("keep_failed"):
+        return _share(kept, claim)
+    done = AlreadyDone(f"job {claim.name!r} has run in this Django transaction")
+    done.name = claim.name
+    done.result = outcome.get("value", "")
+    done.failed = outcome.get("failed", False)
+    raise done
