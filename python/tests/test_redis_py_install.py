@@ -68,8 +68,7 @@ def installed_wheel(environment, wheel, monkeypatch, tmp_path):  # noqa: F811
 def test_rolling_deployment(private_redis_url, monkeypatch, tmp_path):
     monkeypatch.setenv("REDIS_URL", private_redis_url)
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
-    adoption = ADDED_LINE.replace("ttl=30", f"ttl={LONG}")  # an expiry must not pass for a release
-    for version, line in ("old", ""), ("new", adoption):
+    for version, line in ("old", ""), ("new", ADDED_LINE):
         (tmp_path / version).mkdir()
         (tmp_path / version / "settings.py").write_text(SETTINGS + line)
         (tmp_path / version / "tasks.py").write_text(TASKS)
