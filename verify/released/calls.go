@@ -364,7 +364,7 @@ func (s *script) patterns() {
 }
 
 func (s *script) backgroundProcesses() {
-	s.call("a background process is stopped", "run", "--json", "--history", "background", "--", "sh", "-c", "sleep 3600 &")
+	s.call("a background process is stopped", "run", "--json", "--history", "--wait-background=false", "background", "--", "sh", "-c", "sleep 3600 &")
 	s.call("a background process was stopped", "history", "--json", "background")
 	s.call("--wait-background", "run", "--json", "--wait-background", "background", "--", "sh", "-c", "true &")
 }

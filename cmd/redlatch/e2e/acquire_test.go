@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,10 +17,10 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
-// acquired acquires a lock and returns its token.
+// acquired acquires a lock and returns its token. args can override the TTL.
 func acquired(t *testing.T, store string, args ...string) string {
 	t.Helper()
-	p := start(t, store, append([]string{"acquire"}, args...)...).want(0)
+	p := start(t, store, append([]string{"acquire", "--ttl", longTTL}, args...)...).want(0)
 	token := strings.TrimSuffix(p.out.String(), "\n")
 	if token == "" || strings.ContainsAny(token, " \n") || p.err.String() != "" {
 		t.Fatalf("acquire: stdout %q, stderr %q", p.out.String(), p.err.String())
@@ -47,9 +48,9 @@ func TestAcquireRenewRelease(t *testing.T) {
 		first := startEnv(t, environ(urlVariable+"="+store), "acquire", "--ttl", "1h", "--owner", "me", "--note", "by hand", "jobs/x").want(0)
 		token := strings.TrimSpace(first.out.String())
 		wantContains(t, start(t, store, "who", "jobs/x").want(0).out.String(), "jobs/x is HELD", "holder   me", "note     by hand", fmt.Sprintf("pid %d", os.Getpid()))
-		wantContains(t, start(t, store, "acquire", "jobs/x").want(codeHeld).err.String(), "jobs/x is held by me", "-w 10m")
-		start(t, store, "acquire", "-E", "3", "jobs/x").want(3)
-		waited := start(t, store, "acquire", "-w", shortWait, "jobs/x").want(codeHeld)
+		wantContains(t, start(t, store, "acquire", "--ttl", longTTL, "jobs/x").want(codeHeld).err.String(), "jobs/x is held by me", "-w 10m")
+		start(t, store, "acquire", "--ttl", longTTL, "-E", "3", "jobs/x").want(3)
+		waited := start(t, store, "acquire", "--ttl", longTTL, "-w", shortWait, "jobs/x").want(codeHeld)
 		wantContains(t, waited.err.String(), "waiting for jobs/x - held by me", "gave up after 5s")
 
 		for _, renew := range []*proc{
@@ -143,7 +144,7 @@ func TestSignalInterruptsAcquire(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		token := acquired(t, store, "--ttl", "1h", "x")
-		p := start(t, store, "acquire", "-w", "forever", "x")
+		p := start(t, store, "acquire", "--ttl", longTTL, "-w", "forever", "x")
 		p.waitFor(&p.err, "waiting for x").signal(syscall.SIGTERM)
 		if p.want(128 + int(syscall.SIGTERM)); p.out.String() != "" {
 			t.Errorf("output = %q", p.out.String())
@@ -161,7 +162,7 @@ func TestAcquireExportInShell(t *testing.T) {
 			echo "$REDLATCH_LOCK|$REDLATCH_OWNER|$REDLATCH_HELD|$REDLATCH_TTL_MS|$REDLATCH_FENCE"
 			"$REDLATCH" renew "a b" && echo renewed
 			"$REDLATCH" release other; echo "other $?"
-			(eval "$("$REDLATCH" acquire --export "a b" 2>/dev/null)") ; echo "second $?"
+			(eval "$("$REDLATCH" acquire --export --ttl 1h "a b" 2>/dev/null)") ; echo "second $?"
 			"$REDLATCH" release "a b"; echo "released $?"
 			"$REDLATCH" is-held "a b"; echo "held $?"`
 		out := shellRun(t, store, script)
@@ -217,7 +218,7 @@ func TestSubcommandsWithUnavailableStore(t *testing.T) {
 		{"file:/dev/null/x", codeUnavailable, "unavailable"},
 	} {
 		for _, args := range [][]string{
-			{"acquire", "x"}, {"acquire", "-w", shortWait, "x"}, {"renew", "x", token}, {"release", "x", token}, {"wait", "x"},
+			{"acquire", "--ttl", longTTL, "x"}, {"acquire", "--ttl", longTTL, "-w", shortWait, "x"}, {"renew", "x", token}, {"release", "x", token}, {"wait", "x"},
 			{"hold", "--for", "1m", "x"}, {"hold", "--end", "x"},
 		} {
 			p := start(t, c.store, append(args, "--json")...).want(c.code)
@@ -240,7 +241,7 @@ func TestInvalidArgumentsFailBeforeConnecting(t *testing.T) {
 	}{
 		{[]string{"acquire"}, "the lock name is missing"},
 		{[]string{"acquire", "a", "b"}, "expected one name"},
-		{[]string{"acquire", "/a"}, "/a"},
+		{[]string{"acquire", "--ttl", "1m", "/a"}, "/a"},
 		{[]string{"acquire", "-n", "-w", "1", "a"}, "mutually exclusive"},
 		{[]string{"acquire", "--json", "--export", "a"}, "mutually exclusive"},
 		{[]string{"acquire", "--ttl", "soon", "a"}, "invalid duration"},
@@ -263,6 +264,36 @@ func TestInvalidArgumentsFailBeforeConnecting(t *testing.T) {
 		{[]string{"aquire", "a"}, "did you mean redlatch acquire?"},
 	} {
 		wantContains(t, start(t, store, c.args...).want(codeUsage).err.String(), c.message)
+	}
+}
+
+// A default TTL would end the lock during a script that takes longer.
+func TestAcquireNeedsATTLOrAProcess(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		parameter, variable, config, flags string
+		code                               int
+	}{
+		"nothing":            {code: codeUsage},
+		"another lock's TTL": {config: "[locks.y]\nttl = '10m'", code: codeUsage},
+		"--ttl":              {flags: "--ttl 10m"},
+		"--for-pid":          {flags: "--for-pid " + strconv.Itoa(os.Getpid())},
+		"URL":                {parameter: "ttl=10m"},
+		"environment":        {variable: "REDLATCH_TTL=10m"},
+		"configuration":      {config: "[locks.x]\nttl = '10m'"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			store := redisURL(t, strings.Fields(c.parameter)...)
+			env := configured(t, c.config, append(strings.Fields(c.variable), urlVariable+"="+store)...)
+			p := startEnv(t, env, strings.Fields("acquire x "+c.flags)...).want(c.code)
+			if c.code == 0 {
+				start(t, store, "release", "x", strings.TrimSpace(p.out.String())).want(0)
+				return
+			}
+			wantContains(t, p.err.String(), "needs --ttl or --for-pid", "--for-pid $$", "--ttl 10m")
+			start(t, store, "is-held", "x").want(codeFree)
+		})
 	}
 }
 
@@ -297,7 +328,7 @@ func TestExportPropagatesEveryFailure(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	for args, set := range map[string]string{
-		"acquire --export a//b": "", "acquire --export": "", "acquire --export --tll 5 x": "", "acquire --ttl soon --export x": "", "aquire --export x": "",
+		"acquire --export x --owner no-ttl": "", "acquire --ttl 1m --export a//b": "", "acquire --export": "", "acquire --export --tll 5 x": "", "acquire --ttl soon --export x": "", "aquire --export x": "",
 		"--store env:NOWHERE acquire --export x": "", "acquire --export x": "REDLATCH_TTL=soon", "acquire --export=true x": "REDLATCH_LOG=loud",
 	} {
 		p := exec.Command("sh", "-c", `eval "$("$REDLATCH" `+args+`)"`)

@@ -205,9 +205,9 @@ func TestAgentLifelineOutlivesIt(t *testing.T) {
 	c.expect(`"lifeline":true`)
 	c.send(`{"id":2,"op":"acquire","name":"x","ttl_ms":600000}`).expect(`"valid_ms"`)
 	_, _ = agent.Process.Kill(), agent.Wait()
-	start(t, store, "acquire", "ns/x").want(codeHeld)
+	start(t, store, "acquire", "--ttl", longTTL, "ns/x").want(codeHeld)
 	_ = syscall.Close(lifeline[0])
-	start(t, store, "acquire", "-w", waitTimeout.String(), "ns/x").want(0)
+	start(t, store, "acquire", "--ttl", longTTL, "-w", waitTimeout.String(), "ns/x").want(0)
 }
 
 func TestAgentSharesConfigurationAndRecords(t *testing.T) {

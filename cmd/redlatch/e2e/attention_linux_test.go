@@ -15,7 +15,7 @@ func TestStoppedBackgroundWorkNeedsAttention(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	const cause = "It left background processes"
-	start(t, store, "once", "--history", "--slot", "monday", "-c", "sleep 1000 &", "backup").want(0)
+	start(t, store, "once", "--history", "--wait-background=false", "--slot", "monday", "-c", "sleep 1000 &", "backup").want(0)
 	wantContains(t, start(t, store, "history", "--failed", "-q").want(1).out.String(), "backup", cause)
 	serve := startExporter(t, store)
 	serve.waitForText("metrics", `redlatch_job_failed{name="backup"} 1`)
@@ -40,7 +40,7 @@ func TestWaitBackgroundAwaitsOtherProcessGroups(t *testing.T) {
 		dir := t.TempDir()
 		script := `cd "$0"; timeout 1h sh -c 'echo $$ >pid; ` + shellWaitUntil("test -e done || test ! -e pid") + `; echo uploaded' & ` +
 			shellWaitUntil("test -s pid")
-		p = start(t, store, "run", guard, "--ttl", longTTL, "--wait-background", "x", "sh", "-c", script, dir)
+		p = start(t, store, "run", guard, "--ttl", longTTL, "x", "sh", "-c", script, dir)
 		done = filepath.Join(dir, "done")
 		t.Cleanup(func() { replaceFile(t, done, "") })
 		return p.waitFor(&p.err, "waiting for its background processes"), done
@@ -76,7 +76,7 @@ func TestWaitBackgroundIgnoresUnrelatedProcesses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			script := c.before + ` exec "$0" run --wait-background -c "$1" x`
+			script := c.before + ` exec "$0" run -c "$1" x`
 			p := &proc{t: t, cmd: exec.Command("sh", "-c", script, binary, c.command), ended: make(chan struct{})}
 			p.cmd.Env = environ(urlVariable+"=mem:", "DIR="+t.TempDir())
 			p.run()

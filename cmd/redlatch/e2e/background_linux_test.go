@@ -10,7 +10,7 @@ import (
 func TestStoppedBackgroundWorkIsReported(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	job := []string{"run", "-q", "--chronic", "--history", "x", "sh", "-c"}
+	job := []string{"run", "-q", "--chronic", "--history", "--wait-background=false", "x", "sh", "-c"}
 	start(t, store, append(job, "true")...).want(0)
 	wantContains(t, start(t, store, append(job, "sleep 1000 &")...).want(0).err.String(), "left processes", "--wait-background")
 	if runs := jobsOf(t, store, "x")[0].Runs; !runs[0].BackgroundStopped || runs[0].Outcome != "ok" || runs[1].BackgroundStopped {
@@ -33,14 +33,15 @@ func startBackgroundWork(t *testing.T, env []string, code string, args ...string
 	return p, func() { replaceFile(t, done, "") }
 }
 
-func TestWaitBackgroundKeepsTheLock(t *testing.T) {
+func TestBackgroundProcessesKeepTheLock(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ config, args, lock string }{
-		"run":           {"", "run --wait-background x", "x"},
-		"once":          {"", "once --slot s --wait-background x", "x@s"},
+		"run":           {"", "run x", "x"},
+		"--no-guard":    {"", "run --no-guard x", "x"},
+		"once":          {"", "once --slot s x", "x@s"},
 		"elect":         {"", "elect --once --wait-background x", "x"},
-		"flock":         {"", "flock --wait-background /no-such-file", "flock/no-such-file"},
-		"configuration": {"[defaults]\nwait_background = true", "run --no-guard x", "x"},
+		"flock":         {"", "flock /no-such-file", "flock/no-such-file"},
+		"configuration": {"[defaults]\nwait_background = true", "elect --once x", "x"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -55,9 +56,49 @@ func TestWaitBackgroundKeepsTheLock(t *testing.T) {
 	}
 }
 
+func TestBackgroundProcessesCanBeStoppedInstead(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ config, args string }{
+		"run":           {"", "run --wait-background=false x"},
+		"once":          {"", "once --slot s --wait-background=false x"},
+		"flock":         {"", "flock --wait-background=false /no-such-file"},
+		"configuration": {"[defaults]\nwait_background = false", "flock /no-such-file"},
+		"elect":         {"", "elect --once x"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env := configured(t, c.config, urlVariable+"=file:"+t.TempDir(), "REDLATCH_TTL="+longTTL)
+			p := startEnv(t, env, append(strings.Fields(c.args), "sh", "-c", "sleep 1000 &")...).want(0)
+			wantContains(t, p.err.String(), "left processes", "stopping them")
+		})
+	}
+}
+
+// flock is quiet by default, but a forgotten process must not keep its lock without a word.
+func TestWaitForBackgroundProcessesNamesThem(t *testing.T) {
+	t.Parallel()
+	for args, wantsRemedy := range map[string]bool{
+		"run x": true, "run -q --chronic x": true, "once --slot s x": true, "flock /no-such-file": true, "run --wait-background x": false,
+	} {
+		t.Run(args, func(t *testing.T) {
+			t.Parallel()
+			pidFile := filepath.Join(t.TempDir(), "pid")
+			script := `sleep 1000 & echo $! >"$0"; ` + shellWaitUntil(`grep -q sleep /proc/$!/comm`)
+			env := environ(urlVariable+"=file:"+t.TempDir(), "REDLATCH_TTL="+longTTL)
+			p := startEnv(t, env, append(strings.Fields(args), "sh", "-c", script, pidFile)...)
+			p.waitFor(&p.err, "waiting for its background processes").signal(syscall.SIGTERM)
+			messages := p.want(0).err.String()
+			wantContains(t, messages, "sleep (pid "+strings.TrimSpace(contentsOf(t, pidFile))+")")
+			if hasRemedy := strings.Contains(messages, "--wait-background=false"); hasRemedy != wantsRemedy {
+				t.Errorf("the remedy is shown: %v, want %v: %s", hasRemedy, wantsRemedy, messages)
+			}
+		})
+	}
+}
+
 func TestWaitBackgroundCanBeCutShort(t *testing.T) {
 	t.Parallel()
-	job := []string{"run", "--history", "--ttl", longTTL, "--wait-background", "x"}
+	job := []string{"run", "--history", "--ttl", longTTL, "x"}
 	t.Run("signal", func(t *testing.T) {
 		t.Parallel()
 		store := "file:" + t.TempDir()
@@ -77,11 +118,11 @@ func TestWaitBackgroundCanBeCutShort(t *testing.T) {
 	})
 	t.Run("max-runtime", func(t *testing.T) {
 		t.Parallel()
-		start(t, "mem:", "run", "--wait-background", "--max-runtime", "0.7", "-c", "sleep 1000 &", "x").want(codeMaxRuntime)
+		start(t, "mem:", "run", "--max-runtime", "0.7", "-c", "sleep 1000 &", "x").want(codeMaxRuntime)
 	})
 	t.Run("terminal", func(t *testing.T) {
 		t.Parallel()
-		const script = `"$REDLATCH" run --wait-background -c 'sleep 1000 &' x; echo "code $?."`
+		const script = `"$REDLATCH" run -c 'sleep 1000 &' x; echo "code $?."`
 		person, printed, _ := atTerminal(t, "file:"+t.TempDir(), script)
 		waitForOutput(t, printed, "waiting for its background processes")
 		typeText(t, person, "\x03")

@@ -65,5 +65,5 @@ func checkMigrationFixes(t *testing.T, store, moved string, execute func(sql str
 	wantContains(t, prisma.reason, "Prisma")
 	execute(partOf(t, prisma.fix, statements))
 	waitForCheck(t, moved, "migrations", "ok")
-	start(t, moved, "acquire", "x").want(codeHeld)
+	start(t, moved, "acquire", "--ttl", longTTL, "x").want(codeHeld)
 }

@@ -111,7 +111,7 @@ func TestFileStoreErrors(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for args, code := range map[string]int{"run x -- true": codeDenied, "acquire x": codeDenied, "doctor": codeFailed} {
+	for args, code := range map[string]int{"run x -- true": codeDenied, "acquire --ttl 1m x": codeDenied, "doctor": codeFailed} {
 		p := start(t, store, strings.Fields(args)...).want(code)
 		text := p.out.String() + p.err.String()
 		wantContains(t, text, "find out who created it")
@@ -125,7 +125,7 @@ func TestFileStoreErrors(t *testing.T) {
 func TestNonexistentDatabase(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t, "db=99")
-	for _, args := range [][]string{{"run", "x", "--", "true"}, {"who", "x"}, {"acquire", "x"}} {
+	for _, args := range [][]string{{"run", "x", "--", "true"}, {"who", "x"}, {"acquire", "--ttl", longTTL, "x"}} {
 		p := start(t, store, args...).want(codeUsage)
 		wantContains(t, p.err.String(), "a database that this server does not have")
 	}

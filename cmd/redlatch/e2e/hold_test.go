@@ -15,7 +15,7 @@ func TestReservationShowsReason(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "hold", "--for", "2h", "--owner", "ann", "--note", "db migration", "x").want(0)
-		for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "x"}, {"wait", "--timeout", shortWait, "x"}} {
+		for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "--ttl", longTTL, "x"}, {"wait", "--timeout", shortWait, "x"}} {
 			wantContains(t, start(t, store, args...).want(codeHeld).err.String(), "held by ann, who reserved it (db migration) for 1h59m")
 		}
 	})
@@ -27,7 +27,7 @@ func TestOwnReservationShowsEndHint(t *testing.T) {
 	store := redisURL(t)
 	start(t, store, "hold", "--for", "2h", "x").want(0)
 	how := "this is your reservation: " + suggestion(store, "hold", "x", "--end") + " ends it"
-	for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "x"}, {"hold", "--for", "1h", "x"}} {
+	for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "--ttl", longTTL, "x"}, {"hold", "--for", "1h", "x"}} {
 		wantContains(t, start(t, store, args...).want(codeHeld).err.String(), how)
 	}
 	if said := start(t, store, "run", "--owner", "ann", "x", "--", "true").want(codeHeld).err.String(); strings.Contains(said, how) {

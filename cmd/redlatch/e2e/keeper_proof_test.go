@@ -25,7 +25,7 @@ func TestAKeeperWithAShortLease(t *testing.T) {
 		if err := syscall.Kill(int(doc["keeper_pid"].(float64)), syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
-		start(t, store, "acquire", "x").want(codeHeld)
+		start(t, store, "acquire", "--ttl", longTTL, "x").want(codeHeld)
 		acquired(t, store, "-w", "20", "-q", "x")
 	})
 }

@@ -80,7 +80,7 @@ func TestLockOfKilledKeeperRemainsUntilExpiry(t *testing.T) {
 		if err := syscall.Kill(int(doc["keeper_pid"].(float64)), syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
-		start(t, store, "acquire", "x").want(codeHeld)
+		start(t, store, "acquire", "--ttl", longTTL, "x").want(codeHeld)
 	})
 }
 

@@ -106,8 +106,8 @@ func TestMySQLWithOldCiphers(t *testing.T) {
 	}
 	// Go does not offer this cipher.
 	s := servertest.MySQL(t, servertest.MySQLConfig{TLS: &certs, Args: []string{"--tls-version=TLSv1.2", "--ssl-cipher=ECDHE-ECDSA-AES256-SHA384"}})
-	wantContains(t, start(t, s.URL(), "acquire", "x").want(codeDenied).err.String(), "ssl-mode=DISABLED", "MySQL 8.0")
-	start(t, s.URL()+"?ssl-mode=DISABLED", "acquire", "x").want(0)
+	wantContains(t, start(t, s.URL(), "acquire", "--ttl", longTTL, "x").want(codeDenied).err.String(), "ssl-mode=DISABLED", "MySQL 8.0")
+	start(t, s.URL()+"?ssl-mode=DISABLED", "acquire", "--ttl", longTTL, "x").want(0)
 }
 
 func TestMySQLLockedTableIsExplained(t *testing.T) {
@@ -115,7 +115,7 @@ func TestMySQLLockedTableIsExplained(t *testing.T) {
 	s := mysqlServer()
 	name := s.NewDatabase()
 	url := "mysql://root@" + s.Addr() + "/" + name
-	start(t, url, "acquire", "first").want(0)
+	start(t, url, "acquire", "--ttl", longTTL, "first").want(0)
 	dump, err := sql.Open("mysql", s.DSN(name))
 	if err != nil {
 		t.Fatal(err)
@@ -179,7 +179,7 @@ func TestMySQLBackupRecipe(t *testing.T) {
 
 	startBackup().want(codeHeld)
 	wantPrevious("a run that found the lock held")
-	start(t, url, "acquire", "other").want(0)
+	start(t, url, "acquire", "--ttl", longTTL, "other").want(0)
 	rest, err := io.ReadAll(dump)
 	backup.want(0)
 	if err != nil || !bytes.Contains(rest, []byte("Dump completed")) || bytes.Contains(rest, []byte("redlatch_locks")) {

@@ -217,7 +217,7 @@ func TestOddNames(t *testing.T) {
 			start(t, store, "is-held", name).want(codeFree)
 		}
 		for _, name := range []string{"", "/a", "a/", " a", "a\n", "a\x1b[2J", "a\u202eb", "\xff", strings.Repeat("n", 201)} {
-			p := start(t, store, "acquire", name).want(codeUsage)
+			p := start(t, store, "acquire", "--ttl", longTTL, name).want(codeUsage)
 			if strings.ContainsAny(p.err.String(), "\x1b\u202e") || !utf8.ValidString(p.err.String()) {
 				t.Errorf("%q is not escaped: %q", name, p.err.String())
 			}

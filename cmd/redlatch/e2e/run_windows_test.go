@@ -208,7 +208,7 @@ func TestKillingRedlatchStopsAGrandchild(t *testing.T) {
 func TestFileLockOfAKilledRedlatchLastsUntilTheJobEnds(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	p := start(t, store, under("run --wait-background --ttl "+longTTL+" job", role("leave", role("stubborn")...)...)...)
+	p := start(t, store, under("run --ttl "+longTTL+" job", role("leave", role("stubborn")...)...)...)
 	exited := awaiting(p)
 	p.waitFor(&p.err, "waiting for its background processes")
 	h, err := windows.OpenProcess(windows.PROCESS_DUP_HANDLE|windows.SYNCHRONIZE, false, uint32(p.cmd.Process.Pid))
@@ -259,14 +259,14 @@ func TestDescendantsCannotBreakAway(t *testing.T) {
 
 func TestBackgroundProcessesAreStopped(t *testing.T) {
 	t.Parallel()
-	p := start(t, redisURL(t), under("run --grace 100ms job", role("leave", role("stubborn")...)...)...).want(0)
+	p := start(t, redisURL(t), under("run --wait-background=false --grace 100ms job", role("leave", role("stubborn")...)...)...).want(0)
 	wantContains(t, p.err.String(), "left processes", "--wait-background")
 }
 
 func TestWaitBackgroundKeepsTheLockUntilTheJobIsEmpty(t *testing.T) {
 	t.Parallel()
 	store, end := redisURL(t), filepath.Join(t.TempDir(), "end")
-	p := start(t, store, under("run --wait-background --ttl "+longTTL+" job", role("leave", role("await", end)...)...)...)
+	p := start(t, store, under("run --ttl "+longTTL+" job", role("leave", role("await", end)...)...)...)
 	p.waitFor(&p.err, "waiting for its background processes")
 	start(t, store, "run", "job", "--", "echo").want(codeHeld)
 	createFile(t, end, "")

@@ -115,7 +115,7 @@ func TestStepsOfScheduledRunNeverWaitForIt(t *testing.T) {
 		{scheduled + ` "$1" "$0" run --reentrant "$1" printenv REDLATCH_LOCK`, 0, "job0\n"},
 		{scheduled + ` "$1" "$0" run -w forever "$1" printenv REDLATCH_LOCK`, 0, "job1#step\n"},
 		{scheduled + ` "$1" "$0" run "$1" "$0" run "$1" true`, codeHeld, "job2#step is held"},
-		{scheduled + ` "$1" "$0" acquire -w forever "$1"`, codeHeld, "enclosing run"},
+		{scheduled + ` "$1" "$0" acquire --ttl 1m -w forever "$1"`, codeHeld, "enclosing run"},
 		{scheduled + ` "$1" ` + scheduled + ` "$1" true`, codeUsage, "would deadlock"},
 		{`"$0" run "$1" ` + scheduled + ` --reentrant "$1" true`, codeUsage, "would deadlock"},
 		{scheduled + ` "$1" python3 -c 'import redlatch; redlatch.acquire("job6")'`, 1, "could deadlock"},

@@ -72,7 +72,7 @@ func TestOtherServices(t *testing.T) {
 			}
 			checkOperatorTasks(t, s.url)
 			if !s.outlives {
-				run(codeUsage, "ends with the process", "acquire", "jobs/b")
+				run(codeUsage, "ends with the process", "acquire", "--ttl", longTTL, "jobs/b")
 				return
 			}
 			token := strings.TrimSpace(run(0, "", "acquire", "--ttl", "10m", "jobs/b"))

@@ -88,7 +88,7 @@ func TestSlotCountMismatch(t *testing.T) {
 		for _, c := range []struct{ args, message string }{
 			{"run --slots 5 -w 1h x -- true", "requested as a semaphore of 5, in use as a semaphore of 3"},
 			{"run --skip-ok x -- true", "requested as a mutex or read-write lock, in use as a semaphore of 3"},
-			{"acquire --slots 5 x", "in use as a semaphore of 3"},
+			{"acquire --ttl 1m --slots 5 x", "in use as a semaphore of 3"},
 			{"wait --slots 5 x", "requested as a semaphore of 5, in use as a semaphore of 3"},
 		} {
 			wantContains(t, start(t, store, strings.Fields(c.args)...).want(codeUsage).err.String(), "x: ", c.message, "the same --slots")
@@ -103,7 +103,7 @@ func TestInvalidSharingFlags(t *testing.T) {
 	plain := redisURL(t, "plain=true")
 	for _, c := range []struct{ store, args, message string }{
 		{plain, "run --shared x -- true", "does not support shared locks (--shared)"},
-		{plain, "acquire --slots 2 x", "does not support semaphores (--slots)"},
+		{plain, "acquire --ttl 1m --slots 2 x", "does not support semaphores (--slots)"},
 		{plain, "wait --slots 2 x", "does not support semaphores (--slots)"},
 		{"mem:", "run --slots 0 x -- true", "use a number from 1 to"},
 		{"mem:", "run --slots 2 --weight 3 x -- true", "exceeds --slots"},

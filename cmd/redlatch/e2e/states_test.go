@@ -21,7 +21,7 @@ func TestEachVerbInEachState(t *testing.T) {
 			verb  []string
 			codes [3]int
 		}{
-			{[]string{"acquire", "NAME"}, [3]int{0, codeHeld, codeHeld}},
+			{[]string{"acquire", "--ttl", longTTL, "NAME"}, [3]int{0, codeHeld, codeHeld}},
 			{[]string{"hold", "--for", "1m", "NAME"}, [3]int{0, codeHeld, codeHeld}},
 			{[]string{"hold", "--end", "NAME"}, [3]int{0, codeHeld, 0}},
 			{[]string{"run", "NAME", "--", "true"}, [3]int{0, codeHeld, codeHeld}},

@@ -84,7 +84,7 @@ func TestSecondSignalKills(t *testing.T) {
 func TestLeftoverProcessesAreTerminated(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
-	p := start(t, store, "run", "--grace", "0.3", "-c", `(trap "" TERM; sleep 100; sleep 100) >/dev/null 2>&1 & echo $$; exit 6`, "x")
+	p := start(t, store, "run", "--wait-background=false", "--grace", "0.3", "-c", `(trap "" TERM; sleep 100; sleep 100) >/dev/null 2>&1 & echo $$; exit 6`, "x")
 	group := p.printedPID()
 	p.want(6)
 	wantContains(t, p.err.String(), "left processes", "setsid")
@@ -95,7 +95,7 @@ func TestLeftoverProcessesAreTerminated(t *testing.T) {
 	// A process that exits within half a second is not signaled. A busy machine may miss that
 	// limit.
 	servertest.RetryIfSlow(t, 500*time.Millisecond, func() error {
-		p = start(t, store, "run", "-c", `(sleep 0.05; echo late) & exit 0`, "x").want(0)
+		p = start(t, store, "run", "--wait-background=false", "-c", `(sleep 0.05; echo late) & exit 0`, "x").want(0)
 		if p.out.String() != "late\n" || p.err.String() != "" {
 			return fmt.Errorf("a short-lived process was signaled: output = %q, messages = %q", p.out.String(), p.err.String())
 		}

@@ -104,7 +104,7 @@ func TestSurvivorsOfMaxRuntimeAreReportedAndKeepTheLock(t *testing.T) {
 func TestHistoryDoesNotClaimThatBackgroundSurvivorsStopped(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
-	p, finish := startWithoutKill(t, store, "run --history --grace 0s x", `trap "" TERM; while test -e "$0"; do sleep 0.05; done &`)
+	p, finish := startWithoutKill(t, store, "run --history --wait-background=false --grace 0s x", `trap "" TERM; while test -e "$0"; do sleep 0.05; done &`)
 	p.waitFor(&p.err, survivorWarning)
 	finish()
 	p.want(0)

@@ -30,7 +30,7 @@ func TestKeySharedWithAnotherProgram(t *testing.T) {
 
 	// So does the keeper.
 	do(t, server, "DEL app:job:lock")
-	token := strings.TrimSpace(startEnv(t, keyed, "acquire", "job").want(0).out.String())
+	token := strings.TrimSpace(startEnv(t, keyed, "acquire", "--ttl", longTTL, "job").want(0).out.String())
 	if value := do(t, server, "GET app:job:lock"); value != token {
 		t.Errorf("the other program finds %v, want %q", value, token)
 	}
@@ -47,7 +47,7 @@ func TestRedissonLockConflict(t *testing.T) {
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	do(t, server, "HSET lock:job 8f14e45f-ceea-467f-a1d2-0c5b6e7a9b3c:42 2")
 	do(t, server, "PEXPIRE lock:job 60000")
-	for _, args := range [][]string{{"run", "job", "--", "true"}, {"run", "-w", "1m", "job", "--", "true"}, {"acquire", "job"}, {"who", "job"}} {
+	for _, args := range [][]string{{"run", "job", "--", "true"}, {"run", "-w", "1m", "job", "--", "true"}, {"acquire", "--ttl", longTTL, "job"}, {"who", "job"}} {
 		p := start(t, server.URL(), args...).want(codeUsage)
 		wantContains(t, p.err.String(), "the key lock:job belongs to another lock format: held by Redisson (thread 42 of client 8f14e45f-", ", reentrant 2) for another ", "another prefix")
 	}

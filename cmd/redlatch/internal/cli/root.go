@@ -31,7 +31,7 @@ func Root(a *app.App) *cobra.Command {
 redlatch run -w 10m deploy -- ./deploy.sh  # wait up to ten minutes
 redlatch who nightly                       # show the holder and the waiters
 redlatch ls                                # list all locks
-token=$(redlatch acquire deploy) || exit   # acquire a lock in a script
+t=$(redlatch acquire --ttl 1h db) || exit  # acquire a lock in a script
 redlatch help run                          # show a command's help`,
 		Long: `Run a command under a named lock, so that only one copy runs at a time. First
 set REDLATCH_URL to a store: redis://HOST, or file: for a single host.` + help.PlatformText,

@@ -74,6 +74,9 @@ func (o *Options) parseLong(word string, args []string) ([]string, error) {
 			f.Hint = "did you mean --" + near + "?"
 		}
 		return nil, f
+	case has && word == "wait-background": // its value is optional
+		o.flags = append(o.flags, "--wait-background="+value)
+		return args, nil
 	case has && !takes:
 		return nil, exit.Usagef("--%s takes no value", word)
 	case takes && !has && len(args) == 0:

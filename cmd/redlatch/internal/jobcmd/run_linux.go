@@ -8,7 +8,6 @@ keeps running and only its fence protects the resource. With --no-guard, the
 kernel kills the command when redlatch is killed, but not the command's
 children.
 
---wait-background also waits for descendants in another process group of the
-same session, such as timeout 1h upload &. Without the flag, those continue
-without the lock. Only the command's own exit code counts, so their failures
-are not reported.`
+redlatch also waits for descendants in another process group of the same
+session, such as timeout 1h upload &. With --wait-background=false, those
+continue without the lock.`

@@ -7,10 +7,12 @@ const runPlatform = `
 The command runs in its own process group. redlatch forwards TERM, INT, HUP,
 QUIT, ABRT, USR1, USR2, WINCH, CONT, ILL, TRAP, BUS, FPE, SEGV, SYS and, on a
 terminal, TSTP. To stop the command, it sends the group TERM, then KILL after
-the grace period and before the lease expires. Processes still in the group
-half a second after the command exits are stopped in the same way, with a
-warning, unless --wait-background is set. Use setsid for a process that must
-outlive the lock.
+the grace period and before the lease expires.
+
+After the command exits, redlatch keeps the lock until its background
+processes have exited too. Only the command's own exit code counts. With
+--wait-background=false, processes still in the group after half a second are
+stopped, with a warning. Use setsid for a process that must outlive the lock.
 
 A guard process, rl-guard, runs between redlatch and the command. If redlatch
 is killed (even by SIGKILL) or suspended (SIGSTOP, Ctrl-Z), the guard stops
