@@ -1,7 +1,7 @@
 """Loses the locks of synchronous blocks, and checks what is interrupted.
 
 It needs only the standard library, so that it runs on every Python. With a number as its argument,
-it interrupts each busy loop that many times.
+it repeats each case that many times.
 """
 
 import asyncio
@@ -16,13 +16,14 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import redlatch
-from redlatch._holds import _stop
+from redlatch._holds import _interrupt, _stop
 from redlatch._system import _tracing
 
 LONG = 3600
 TRIALS = int(sys.argv[1]) if len(sys.argv) > 1 else 1
 
 _stop.CLEANUP_TIME = LONG
+_interrupt.INTERVAL = 0.005
 logging.getLogger("redlatch").setLevel(logging.ERROR)
 names = (f"interrupts/{os.getpid()}/{number}" for number in itertools.count())
 cases = []
@@ -54,11 +55,13 @@ def work():
         time.sleep(0.001)
 
 
-def work_while_watched():
+def work_while_watched(is_over=lambda: False):
     """Work until the interrupter has had several opportunities."""
     for _ in range(3):
         earlier = _tracing._watches.copy()
         while all(earlier.get(key) is each for key, each in _tracing._watches.copy().items()):
+            if is_over():
+                return
             time.sleep(0.001)
 
 
@@ -164,8 +167,7 @@ def block_that_is_ending():
 def no_step_follows_a_blocking_call():
     def wake():
         lose(held)
-        while not (_tracing._watches or block._interrupter.finished):
-            time.sleep(0.001)
+        work_while_watched(is_over=lambda: block._interrupter.finished)
         items.put(1)
 
     block, items, steps = lock(), queue.SimpleQueue(), []
@@ -186,7 +188,7 @@ def swallowed_interrupt():
 
 
 def clean_up(steps):
-    time.sleep(3 * _stop.INTERVAL)
+    time.sleep(5 * _interrupt.INTERVAL)
     steps.append("cleaned up")
 
 
@@ -261,6 +263,17 @@ def exit_stack():
         [held] = [stack.enter_context(each) for each in [lock()]]
         lose(held)
         work()
+
+
+@case
+def asynchronous_exit_stack():
+    async def main():
+        async with contextlib.AsyncExitStack() as stack:
+            lose(stack.enter_context(lock()))
+            work()
+
+    with raises_lost():
+        asyncio.run(main())
 
 
 @case
