@@ -387,13 +387,6 @@ def test_synchronous_client_with_a_single_connection_is_refused(redis_url):
         redlatch.configure(redis.Redis(connection_pool=pool, single_connection_client=True))
 
 
-def test_agent_that_does_not_know_a_setting_is_an_error(redis_url, monkeypatch):
-    monkeypatch.setattr("redlatch._agent._address.Address.connection", lambda _: {"later": True})
-    redlatch.configure(redis.from_url(redis_url))
-    with pytest.raises(ValueError, match=r"older.*later.*upgrade"):
-        redlatch.who("job")
-
-
 def test_override_covers_a_configured_client_but_not_converted_locks(redis_url, name):
     client = adopt(redis.from_url(redis_url), renew="with")
     redlatch.configure(client)

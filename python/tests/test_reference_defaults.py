@@ -10,6 +10,7 @@ import sqlite3
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from datetime import timedelta
 
 import pytest
 
@@ -81,7 +82,7 @@ def lock_wait():
 
 @probe("lock", "max_hold")
 def max_hold():
-    remaining = redlatch.acquire("x", ttl=DAY).remaining
+    remaining = redlatch.acquire("x", ttl=timedelta(days=1)).remaining
     return "no limit" if remaining > DAY * 0.9 else duration(remaining)
 
 

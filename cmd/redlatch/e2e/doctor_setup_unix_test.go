@@ -20,9 +20,9 @@ func partOf(t *testing.T, fix, pattern string) string {
 
 func TestDoctorWarnsAboutSuspiciousNamespace(t *testing.T) {
 	t.Parallel()
-	env := environ(urlVariable+"=file:"+t.TempDir(), "REDLATCH_NAMESPACE=prod # billing")
+	env := environ(urlVariable+"=file:"+t.TempDir(), "REDLATCH_NAMESPACE={{ stage }}")
 	got := checksOf(t, startEnv(t, env, "doctor", "--json").want(0))["namespace"]
-	if got.result != "warn" || !strings.Contains(got.reason, `"prod # billing"`) {
+	if got.result != "warn" || !strings.Contains(got.reason, `"{{ stage }}"`) {
 		t.Errorf("namespace = %+v, want a warning that quotes it", got)
 	}
 	startEnv(t, env, "run", "x", "--", "true").want(0)

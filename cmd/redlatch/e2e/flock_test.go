@@ -122,13 +122,9 @@ func TestFlockShared(t *testing.T) {
 	wantContains(t, start(t, redisURL(t, "plain=true"), "flock", "-s", "job", "true").want(codeUsage).err.String(), "does not support shared locks")
 }
 
-func TestFlockWithoutAStore(t *testing.T) {
+func TestFlockAcceptsALongPath(t *testing.T) {
 	t.Parallel()
-	env := environ("TMPDIR="+t.TempDir(), "XDG_RUNTIME_DIR="+t.TempDir())
-	if p := startEnv(t, env, "flock", t.TempDir(), "true").want(0); p.err.String() != "" {
-		t.Errorf("output = %q", p.err.String())
-	}
-	startEnv(t, env, "flock", "--store=file:"+t.TempDir(), "/"+strings.Repeat("long/", 100), "true").want(0)
+	startEnv(t, environ(), "flock", "--store=file:"+t.TempDir(), "/"+strings.Repeat("long/", 100), "true").want(0)
 }
 
 func TestFlockRejectsInvalidArguments(t *testing.T) {

@@ -3,15 +3,14 @@ package checkup
 import "regexp"
 
 // namespaceMistakes match the text that remains if an environment file or a template is not
-// interpreted as its author expected.
+// interpreted as its author expected. Every command rejects comments and shell variables.
 var namespaceMistakes = []struct {
 	pattern *regexp.Regexp
 	problem string
 }{
-	{regexp.MustCompile(`\s#|^#\s`), "seems to include a comment"},
 	{regexp.MustCompile(`^\s|\s$`), "begins or ends with a space"},
 	{regexp.MustCompile(`^(".*"|'.*')$`), "includes its quotes"},
-	{regexp.MustCompile(`\$[{(]|^\$[A-Z_]|\{\{.*\}\}`), "seems to include a variable that was not expanded"},
+	{regexp.MustCompile(`\{\{.*\}\}`), "seems to include a variable that was not expanded"},
 }
 
 // Namespace returns a warning if a valid namespace is probably not the intended one.

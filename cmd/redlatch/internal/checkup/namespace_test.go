@@ -7,10 +7,9 @@ import (
 
 func TestSuspiciousNamespaceIsReported(t *testing.T) {
 	for namespace, want := range map[string]string{
-		"prod # billing": "comment", "prod #billing": "comment", "# not set": "comment",
 		"prod ": "space", " prod": "space",
 		`"prod"`: "quotes", "'prod'": "quotes",
-		"$STAGE": "variable", "app-${STAGE}": "variable", "$(STAGE)": "variable", "{{ stage }}": "variable",
+		"{{ stage }}": "variable",
 	} {
 		if got := findingOf(t, Namespace(namespace), "namespace"); got.Result != Warn || !strings.Contains(got.Reason, want) {
 			t.Errorf("%q: %+v, want a warning with %q", namespace, got, want)
