@@ -56,8 +56,10 @@ def test_daemonized_block_reports_the_loss(start: Start) -> None:
         parent = os.getpid()
         try:
             with redlatch.lock("x", ttl=LONG):
-                if os.fork():
+                if daemon := os.fork():
+                    until(lambda: os.getsid(daemon) == daemon)  # or the agent would stop it
                     os._exit(0)
+                os.setsid()
                 until(lambda: os.getppid() != parent)
         except redlatch.LockLost:
             say("lost")

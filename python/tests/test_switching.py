@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import textwrap
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -252,20 +251,6 @@ def test_old_check_in_a_script_leaves_a_failed_run_to_the_operator(
         count_runs([new.replace("once", "once -w 1m", 1), old, both, new], outcome="echo rows") == 1
     )
     assert gzip.decompress((tmp_path / "export.gz").read_bytes()) == b"rows\n"
-
-
-def test_subprocess_of_a_killed_worker_keeps_the_lock(binary, name, r, redis_url):
-    [flags] = re.findall(r"lock it with `redlatch (run.*?)`", TEXT)
-    worker = (
-        "import os, subprocess; subprocess.Popen(['cat'], preexec_fn=os.setpgrp);"
-        "os.kill(os.getpid(), 9)"
-    )
-    command = [binary, *flags.split(), "--store", f"{redis_url}?prefix=", name]
-    command += ["--", sys.executable, "-c", worker]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as run:
-        assert "waiting for its background processes" in run.stderr.readline()
-        assert r.exists(name)
-    assert not r.exists(name)  # the subprocess has ended with its input
 
 
 def test_rollback_forgets_a_scheduled_job(binary, private_redis_url, tmp_path):

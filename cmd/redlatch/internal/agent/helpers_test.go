@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/driver"
@@ -273,6 +274,10 @@ type fakeProcess struct {
 
 func (p *fakeProcess) exited() <-chan struct{} { return p.done }
 func (p *fakeProcess) killable() bool          { return true }
+
+func (p *fakeProcess) Mark() child.Mark                   { return 0 }
+func (p *fakeProcess) Exiting() bool                      { return false }
+func (p *fakeProcess) StopSubprocesses(child.StopOptions) {}
 
 func (p *fakeProcess) Kill() error {
 	p.killed.Store(true)

@@ -3,6 +3,7 @@ package agent
 import (
 	"os"
 
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 )
 
@@ -12,6 +13,11 @@ type clientProcess interface {
 	state() processState
 	killable() bool
 	Kill() error
+
+	// See [child.Parent].
+	Mark() child.Mark
+	Exiting() bool
+	StopSubprocesses(child.StopOptions)
 }
 
 type processState uint8
@@ -24,6 +30,7 @@ const (
 
 type osProcess struct {
 	*os.Process
+	*child.Parent
 
 	done <-chan struct{}
 }
@@ -34,7 +41,7 @@ func findProcess(pid int) (clientProcess, error) {
 		return nil, err
 	}
 	p, err := os.FindProcess(pid)
-	return osProcess{p, done}, err
+	return osProcess{Process: p, Parent: child.NewParent(pid), done: done}, err
 }
 
 func (p osProcess) exited() <-chan struct{} { return p.done }
