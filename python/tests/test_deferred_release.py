@@ -1,6 +1,7 @@
 """A lock lasts until the end of the Django transaction in which its holder wrote."""
 
 import asyncio
+import contextvars
 import subprocess
 import sys
 import threading
@@ -14,14 +15,14 @@ import psycopg
 import pytest
 import redis
 import redis.asyncio
-from django.db import IntegrityError, connection, connections, transaction
+from django.db import DatabaseError, IntegrityError, connection, connections, transaction
 from django.db.transaction import TransactionManagementError, atomic
 
 import redlatch
 from redlatch import _deferral, lock
 from redlatch._agent import _process
 from redlatch.redis_py import adopt
-from support import LONG, is_held, lose
+from support import LONG, command, is_held, lose
 
 # The tests need no applications, and django.setup cannot be undone.
 pytestmark = pytest.mark.filterwarnings("ignore:Accessing the database during app initialization")
@@ -240,6 +241,50 @@ def test_same_lock_can_be_taken_again_in_its_transaction(form, name):
     assert not form.is_held(name)
 
 
+def test_same_lock_can_be_taken_again_in_another_context():
+    locked_write = lock("orders", wait=0)(write)
+    with atomic():
+        for _ in range(2):
+            contextvars.copy_context().run(locked_write)
+    assert count() == 2
+
+
+def test_lock_that_outlasts_its_savepoint_is_kept_for_a_later_write():
+    with atomic():
+        with suppress(KeyError), atomic():
+            transaction.on_commit(end_normally)
+            held = redlatch.acquire("orders")
+            raise KeyError
+        with lock("stock"):
+            write()
+        held.release()
+        assert is_held("orders")
+
+
+def test_closing_the_client_before_the_commit_is_explained():
+    is_explained = pytest.raises(redlatch.LockLost, match="close the client after the transaction")
+    with is_explained, atomic(), redlatch.Client() as client, client.lock("orders"):
+        write()
+    assert count() == 0
+
+
+def test_write_returns_if_a_test_has_replaced_on_commit():
+    replacement = mock.Mock(side_effect=[None])  # a second call raises, instead of looping
+    patch = mock.patch.object(connections["default"], "on_commit", replacement)
+    with patch, atomic(), lock("orders"):
+        write()
+    assert count() == 1
+
+
+def test_commit_succeeds_after_a_test_has_patched_the_connection():
+    with atomic():
+        with lock("orders"):
+            write()
+        with mock.patch.object(connection, "close"):  # its end deletes the attribute
+            pass
+    assert not is_held("orders")
+
+
 def test_lock_that_is_in_use_outlasts_the_commit():
     with atomic():
         with lock("orders") as first:
@@ -453,17 +498,39 @@ def test_job_runs_again_after_its_savepoint_is_rolled_back(second_run):
     assert not ship()
 
 
-def test_double_click_ships_once_on_postgresql(form, name, postgres_url):
-    """The second request begins while the first one renders its response."""
-    from django.core.handlers.base import BaseHandler
+def test_job_that_has_returned_does_not_exempt_the_next_from_a_pause():
+    with atomic():
+        with redlatch.once("jobs/a", every=LONG, pause=True):
+            write()
+        command("pause", "jobs/", "--for", "1h")
+        with pytest.raises(redlatch.Paused), redlatch.once("jobs/b", every=LONG, pause=True):
+            pass
 
-    if form.block is NATIVE["reader"]:
-        form = form._replace(block=lock)
+
+@pytest.fixture
+def postgresql(postgres_url):
+    """Move the default database to PostgreSQL."""
     options = psycopg.conninfo.conninfo_to_dict(postgres_url)
     database = {"NAME": options.pop("dbname"), "OPTIONS": options}
     connections.close_all()
     del connections["default"]
     connections.settings["default"].update(database, ENGINE="django.db.backends.postgresql")
+
+
+def test_job_fails_if_postgresql_turns_its_commit_into_a_rollback(postgresql):
+    with atomic():
+        ship(lambda: execute("CREATE TEMPORARY TABLE parcels (id int)"))
+        with pytest.raises(DatabaseError):
+            execute("SELECT 1 / 0")
+    assert ship(end_normally)
+
+
+def test_double_click_ships_once_on_postgresql(form, name, postgresql):
+    """The second request begins while the first one renders its response."""
+    from django.core.handlers.base import BaseHandler
+
+    if form.block is NATIVE["reader"]:
+        form = form._replace(block=lock)
     table = f'"{name}"'
     execute(f"CREATE TABLE {table} (id int)")
     second_has_begun = threading.Event()

@@ -39,6 +39,7 @@ class Deferral(_deferral.Deferral):
             self._stops_on_loss = True
         hold.scoped = False
         hold.caller = None  # only acquire below can share it
+        _nesting.remove_from_context(hold)  # later jobs are not its steps, and so obey pauses
         return True
 
     def outcome(self) -> Message:
@@ -51,8 +52,14 @@ class Deferral(_deferral.Deferral):
 
     def confirm(self) -> None:
         was_detached = self.hold.ended and self.hold.loss is None
-        if self._stops_on_loss and not was_detached:
-            run(self.hold.check(BlockingConnection))
+        if was_detached or not self._stops_on_loss:
+            return
+        if self.hold.agent.closed:
+            raise self.hold.lost(
+                f"lock {self.name!r} was released before its Django transaction could commit: "
+                "close the client after the transaction, or put the transaction inside the lock"
+            )
+        run(self.hold.check(BlockingConnection))
 
     def release(self) -> None:
         hold = self.hold
@@ -77,7 +84,7 @@ async def acquire(
     if "cache" in claim.fields:
         return await request(supervisor, transport, claim, on_probe)
 
-    kept = await _find_kept(await supervisor.agent(transport), transport, claim)
+    kept = await _find_kept(deferrals, await supervisor.agent(transport), transport, claim)
     if kept is None:
         _deferral.check_room(deferrals, claim.name)
         hold = await request(supervisor, transport, claim, on_probe)
@@ -94,16 +101,20 @@ async def acquire(
     return hold
 
 
-async def _find_kept(agent: Agent, transport: Transport, claim: Claim) -> Deferral | None:
+async def _find_kept(
+    deferrals: list[_deferral.Deferral], agent: Agent, transport: Transport, claim: Claim
+) -> Deferral | None:
     """Return the deferred release of the claim's lock, if the caller still holds that lock."""
-    for hold in reversed(_nesting.enclosing(agent, claim)):
-        if isinstance(hold.deferral, Deferral) and hold.deferral.is_idle():
+    for deferral in reversed(deferrals):
+        if not (isinstance(deferral, Deferral) and deferral.is_idle()):
+            continue
+        if _nesting._holds_same_lock(deferral.hold, agent, claim):
             try:
-                await hold.check(transport)
+                await deferral.hold.check(transport)
             except LockLost:
-                hold.abort()
+                deferral.hold.abort()
             else:
-                return hold.deferral
+                return deferral
     return None
 
 
@@ -144,6 +155,7 @@ def _share(deferral: Deferral, claim: Claim) -> Hold:
     deferral.claim = claim
     hold.scoped = claim.op != "acquire"
     hold.loop, hold.caller = _nesting.identify()
+    _nesting.add_to_context(hold)
     return hold
 
 
