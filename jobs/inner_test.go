@@ -2,6 +2,7 @@ package jobs_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -13,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-func TestOnlyOnceWarnsOfInnerErrDone(t *testing.T) {
+func TestOnlyOnceReplacesAnInnerErrDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		job := newJob(t, memstore.New())
 		inner := job
@@ -26,24 +27,12 @@ func TestOnlyOnceWarnsOfInnerErrDone(t *testing.T) {
 		done := run(inner, nil)
 		wantErr(t, done, once.ErrDone)
 
-		wantWarning := collectWarnings(t, &job)
 		err := job.Do(t.Context(), redlatch.Options{}, func(context.Context, *redlatch.Held) error { return done })
 		wantErr(t, err, done)
-		wantWarning()
-
-		job.Warn = func(error) {
-			held, err := job.Locker.TryLock(t.Context(), job.Name, redlatch.Options{})
-			wantErr(t, err, nil) // the warning follows the release
-			wantErr(t, held.Unlock(), nil)
+		if err := run(job, fmt.Errorf("greet: %w", done)); err == nil || errors.Is(err, once.ErrDone) {
+			t.Errorf("the error is %v", err)
 		}
-		wantErr(t, run(job, done), done)
-
-		wantWarning = collectWarnings(t, &job)
-		wantErr(t, run(job, fmt.Errorf("greet: %w", done)), done)
-		wantWarning(`job "nightly/report" failed with the ErrDone of job "welcome"`)
-
 		wantErr(t, run(job, nil), nil)
 		wantErr(t, run(job, nil), once.ErrDone)
-		wantWarning()
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,10 +14,7 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-func TestDoWarnsOnlyIfRunFailsWithInnerErrDone(t *testing.T) {
-	var logged strings.Builder
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(&logged)
+func TestErrDoneOfAnInnerJobBecomesAnotherError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := host(t, memstore.New(), "a")
 		welcome := func(fingerprint string) error {
@@ -34,27 +30,29 @@ func TestDoWarnsOnlyIfRunFailsWithInnerErrDone(t *testing.T) {
 			name, key, slot string
 			check, work     error
 			want            error
-			warns           bool
+			isReplaced      bool
 		}{
-			{"returned", "order", "1", nil, done, done, true},
-			{"wrapped", "order", "1", nil, fmt.Errorf("greet: %w", done), done, true},
-			{"joined", "order", "1", nil, errors.Join(errors.New("other"), done), done, true},
-			{"another slot", "welcome", "8", nil, done, done, true},
-			{"the job's own", "welcome", "7", nil, nil, once.ErrDone, false},
-			{"a conflict", "order", "1", nil, conflict, conflict, false},
-			{"the sentinel", "order", "1", nil, once.ErrDone, once.ErrDone, false},
-			{"from Check", "order", "1", done, nil, done, false},
-			{"handled", "order", "1", nil, nil, nil, false},
+			{name: "returned", key: "order", slot: "1", work: done, isReplaced: true},
+			{name: "wrapped", key: "order", slot: "1", work: fmt.Errorf("greet: %w", done), isReplaced: true},
+			{name: "joined", key: "order", slot: "1", work: errors.Join(errors.New("other"), done), isReplaced: true},
+			{name: "another slot", key: "welcome", slot: "8", work: done, isReplaced: true},
+			{name: "the job's own", key: "welcome", slot: "7", want: once.ErrDone},
+			{name: "a conflict", key: "order", slot: "1", work: conflict, want: conflict},
+			{name: "the sentinel", key: "order", slot: "1", work: once.ErrDone, want: once.ErrDone},
+			{name: "from Check", key: "order", slot: "1", check: done, want: done},
+			{name: "handled", key: "order", slot: "1"},
 		} {
-			logged.Reset()
 			o := once.Options{Check: func(context.Context, *redlatch.Held) error { return c.check }}
 			_, err := once.Do(t.Context(), locks, c.key, once.Slot(c.slot, time.Hour), o, failing(c.work))
-			must(t, err, c.want)
-			text := strings.ReplaceAll(logged.String(), `\"`, `"`)
-			namesBoth := strings.Contains(text, fmt.Sprintf(`job %q failed with the ErrDone of job "welcome@7"`, c.key))
-			if (c.warns && !namesBoth) || (!c.warns && text != "") {
-				t.Errorf("%s: logged %q", c.name, text)
+			if !c.isReplaced {
+				must(t, err, c.want)
+			} else if errors.Is(err, once.ErrDone) || !strings.Contains(fmt.Sprint(err), `"welcome@7"`) {
+				t.Errorf("%s: the error is %v", c.name, err)
 			}
 		}
+
+		// While a job moves, it takes its lock in two stores.
+		_, err := once.Do(t.Context(), host(t, memstore.New(), "a"), "welcome", once.Slot("7", time.Hour), once.Options{}, failing(done))
+		must(t, err, done)
 	})
 }

@@ -48,15 +48,13 @@ func run(ctx context.Context, url string) (err error) {
 // takes over.
 func nightly(ctx context.Context, locks *redlatch.Locker) error {
 	job := jobs.Job{Locker: locks, Name: "examples/report"}
-	started := false // if it is true, an ErrDone comes from a job that the work calls
 	result, err := job.Once(ctx, once.Scheduled(schedule.MustParse("0 2 * * *", "UTC")), once.Options{Wait: true},
 		func(context.Context, *redlatch.Held) (string, error) {
-			started = true
 			log.Println("writing the report")
 			return "1200 rows", nil
 		})
 	switch {
-	case err == nil, errors.Is(err, once.ErrDone) && !started:
+	case err == nil, errors.Is(err, once.ErrDone):
 		log.Println("result:", result)
 	case errors.Is(err, redlatch.ErrHeld), errors.Is(err, jobs.ErrPaused):
 		log.Println("skipped:", err)

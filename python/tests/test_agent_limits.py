@@ -89,7 +89,7 @@ def test_close_also_stops_a_replaced_agent(agent):
 
 
 def test_agent_stops_when_its_client_is_dropped(agent):
-    redlatch.Client().mark("x", slot="1")
+    redlatch.Client().mark("x", slot="1", keep=3600)
     gc.collect()
     assert not agent.children[0].running
 
@@ -108,10 +108,10 @@ def test_exit_of_the_agent_wakes_every_waiting_task(agent):
 
 def test_probes_resume_after_an_idle_time(agent):
     async def main():
-        await redlatch.mark_async("x", slot="1")
+        await redlatch.mark_async("x", slot="1", keep=3600)
         await asyncio.sleep(60)
         agent.frozen = True
-        await redlatch.mark_async("x", slot="2")
+        await redlatch.mark_async("x", slot="2", keep=3600)
 
     with pytest.raises(redlatch.Unavailable):
         agent.run(main())
@@ -136,7 +136,9 @@ def test_canceled_wait_is_withdrawn_and_leaves_no_entries(agent):
 def test_task_that_is_canceled_during_the_start_passes_on_its_turn(agent, canceled):
     async def main():
         agent.hello = ok(after=2)
-        tasks = [asyncio.ensure_future(redlatch.mark_async(name, slot="1")) for name in "abc"]
+        tasks = [
+            asyncio.ensure_future(redlatch.mark_async(name, slot="1", keep=3600)) for name in "abc"
+        ]
         await asyncio.sleep(1)
         tasks[canceled].cancel()
         await asyncio.wait(tasks)

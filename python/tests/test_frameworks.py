@@ -36,8 +36,15 @@ for export_id in 1, 2, 3:
 """
 
 RECORD_OUTCOMES = """
+from celery.signals import task_postrun
+
 app.Task.on_retry = lambda *_: shop.record("retried")
 app.Task.on_success = lambda *_: shop.record("succeeded")
+
+@task_postrun.connect
+def record_ignored(state, **_):
+    if state == "IGNORED":
+        shop.record("ignored")
 """
 
 pytestmark = pytest.mark.usefixtures("project")
@@ -132,7 +139,7 @@ def test_second_delivery_runs_only_if_the_first_fails(
     monkeypatch.setenv("CELERY_BROKER_URL", redis_url)
     recipes.append("invoices.py", RECORD_OUTCOMES)
     worker = f"celery --app invoices worker --queues {name} -c 2 --without-mingle --without-gossip"
-    runs, successes = (2, 1) if first_is_killed else (1, 2)
+    runs = 2 if first_is_killed else 1
     with running(worker), celery.Celery(set_as_current=False) as app:
         with shop.blocked("invoices"):
             first = app.send_task("invoices.send_invoices", queue=name)
@@ -141,8 +148,9 @@ def test_second_delivery_runs_only_if_the_first_fails(
             until(lambda: shop.recorded("retried"))
             if first_is_killed:
                 os.kill(shop.recorded("invoices")[0], signal.SIGKILL)
-        until(lambda: len(shop.recorded("succeeded")) == successes)
+        until(lambda: shop.recorded("succeeded") and (first_is_killed or shop.recorded("ignored")))
         assert len(shop.recorded("invoices")) == runs
+        assert len(shop.recorded("succeeded")) == 1  # each success would continue a chain
 
         app.send_task("invoices.send_invoices", queue=name)  # another task is not a duplicate
         until(lambda: len(shop.recorded("invoices")) == runs + 1)

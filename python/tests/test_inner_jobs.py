@@ -1,4 +1,4 @@
-"""The warning for a job that fails with the AlreadyDone of a job that it calls."""
+"""A job that fails with the AlreadyDone of a job that it calls."""
 
 import asyncio
 import logging
@@ -12,7 +12,7 @@ from support import LONG, is_held
 
 
 def welcome():
-    with redlatch.once("welcome", slot="7"):
+    with redlatch.once("welcome", slot="7", keep=3600):
         pass
 
 
@@ -53,24 +53,28 @@ def welcomed(default_client, request):
 
 
 @each_form
-@pytest.mark.parametrize("window", [{"every": LONG}, {"slot": "monday"}], ids=["every", "slot"])
-def test_warning_names_both_jobs(run, window, caplog):
-    with pytest.raises(redlatch.AlreadyDone) as raised:
+@pytest.mark.parametrize(
+    "window", [{"every": LONG}, {"slot": "monday", "keep": 3600}], ids=["every", "slot"]
+)
+def test_error_names_both_jobs(run, window):
+    with pytest.raises(RuntimeError, match="job 'order' failed because job 'welcome'") as raised:
         run(redlatch.once("order", **window), welcome)
-    assert raised.value.name == "welcome"
-    [warning] = caplog.messages
-    assert warning.startswith("job 'order' failed with the AlreadyDone of job 'welcome'")
+    assert isinstance(raised.value.__cause__, redlatch.AlreadyDone)
     run(redlatch.once("order", **window), lambda: None)  # the failed run does not count
 
 
-def test_another_slot_of_the_same_name_is_another_job(caplog):
-    with pytest.raises(redlatch.AlreadyDone):
-        in_block(redlatch.once("welcome", slot="8"), welcome)
-    assert len(caplog.messages) == 1
+def test_another_slot_of_the_same_name_is_another_job():
+    with pytest.raises(RuntimeError):
+        in_block(redlatch.once("welcome", slot="8", keep=3600), welcome)
+
+
+def test_one_job_can_use_two_stores(tmp_path):
+    with redlatch.Client(f"file:{tmp_path}") as new, pytest.raises(redlatch.AlreadyDone):
+        in_block(new.once("welcome", slot="7", keep=3600), welcome)
 
 
 @each_form
-def test_healthy_programs_get_no_warning(run, caplog):
+def test_healthy_programs_get_no_other_error(run, caplog):
     def catch_inner():
         with suppress(redlatch.AlreadyDone):
             welcome()
@@ -82,43 +86,17 @@ def test_healthy_programs_get_no_warning(run, caplog):
         (redlatch.lock("plain"), welcome),
         (redlatch.lock("pool", slots=2), welcome),
         (redlatch.lock_all(["a", "b"]), welcome),
-        (redlatch.once("welcome", slot="7"), welcome),
+        (redlatch.once("welcome", slot="7", keep=3600), welcome),
         (redlatch.once("duplicate", every=LONG), report_duplicate),
     ]:
         with pytest.raises(redlatch.AlreadyDone):
             run(block, work)
     run(redlatch.once("catches", every=LONG), catch_inner)
     for slot in "miss", "hit":
-        run(redlatch.once("fills", slot=slot), lambda: redlatch.fill("page", str, keep=LONG))
+        run(
+            redlatch.once("fills", slot=slot, keep=3600),
+            lambda: redlatch.fill("page", str, keep=LONG),
+        )
     with pytest.raises(redlatch.AlreadyDone):
         redlatch.fill("failing", welcome, keep=LONG)
     assert caplog.messages == []
-
-
-def test_warning_follows_the_release(monkeypatch):
-    held_at_warning = []
-    logger = logging.getLogger("redlatch")
-    monkeypatch.setattr(logger, "handle", lambda _: held_at_warning.append(is_held("order")))
-    with pytest.raises(redlatch.AlreadyDone):
-        in_block(redlatch.once("order", every=LONG), welcome)
-    assert held_at_warning == [False]
-
-
-def test_warning_imports_nothing(start):
-    program = """
-        with redlatch.once("inner", every=LONG):
-            pass
-        try:
-            with redlatch.once("outer", every=LONG):
-                try:
-                    redlatch.once("inner", every=LONG).__enter__()
-                finally:
-                    sys.modules.pop("logging", None)
-                    finders, sys.meta_path = sys.meta_path, []
-        except redlatch.AlreadyDone as done:
-            sys.meta_path = finders
-            say(done.name)
-    """
-    warning, name = start(program, stderr=subprocess.STDOUT).finish()
-    assert "'outer'" in warning and "'inner'" in warning
-    assert name == "inner"

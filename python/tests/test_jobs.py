@@ -51,9 +51,9 @@ def test_once_counts_a_run_whatever_it_returns(
 
 
 def test_once_decorator_formats_the_slot() -> None:
-    job = redlatch.once("import", slot="{day}")(lambda day: day)
+    job = redlatch.once("import", slot="{day}", keep=3600)(lambda day: day)
     assert [job("monday"), job("tuesday")] == ["monday", "tuesday"]
-    with pytest.raises(redlatch.AlreadyDone), redlatch.once("import", slot="monday"):
+    with pytest.raises(redlatch.AlreadyDone), redlatch.once("import", slot="monday", keep=3600):
         pass
     with pytest.raises(ValueError, match="slot is empty"):
         job("")
@@ -138,14 +138,15 @@ def test_fill_rejects_a_value_that_it_cannot_store() -> None:
     assert redlatch.fill("x", lambda: "x" * 2048, keep=LONG) == "x" * 2048
 
 
-@pytest.mark.parametrize(
-    ("result", "error"), [("x" * 2049, ValueError), ({}, TypeError)], ids=["long", "dict"]
-)
-def test_rejected_result_says_that_the_job_will_run_again(result, error) -> None:
-    for _ in range(2):
-        job = redlatch.once("x", every=LONG)
-        with pytest.raises(error, match=r"store it elsewhere.*will run again"), job as run:
-            run.result = result
+@pytest.mark.parametrize("result", ["x" * 2049, {}], ids=["long", "dict"])
+def test_job_with_an_unfit_result_is_recorded_without_it(result, caplog) -> None:
+    with redlatch.once("x", every=LONG) as run:
+        run.result = "partial"
+        run.result = result
+    with pytest.raises(redlatch.AlreadyDone) as raised, redlatch.once("x", every=LONG):
+        pass
+    assert raised.value.result == ""
+    assert "recorded without its result" in caplog.text
 
 
 def test_pause_applies_to_jobs_that_opt_in() -> None:
@@ -211,7 +212,9 @@ def test_denied_result_is_logged_as_not_recorded(private_redis_url, caplog):
     assert "NOT RECORDED" in caplog.text
 
 
-@pytest.mark.parametrize("window", [{"slot": "v1"}, {"per": "month"}, {"schedule": "0 0 1 * *"}])
+@pytest.mark.parametrize(
+    "window", [{"slot": "v1", "keep": 3600}, {"per": "month"}, {"schedule": "0 0 1 * *"}]
+)
 def test_names_in_a_jobs_errors_are_documented(window):
     def name_in(kind):
         with pytest.raises(kind) as raised, redlatch.once("index", wait=0, **window):

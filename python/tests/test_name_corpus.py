@@ -145,7 +145,7 @@ DECORATORS: dict[str, Callable[[str], Any]] = {
     "lock": redlatch.lock,
     "lock_all": lambda template: redlatch.lock_all(["a", template]),
     "once": lambda template: redlatch.once(template, every=LONG),
-    "slot": lambda template: redlatch.once("job", slot=template),
+    "slot": lambda template: redlatch.once("job", slot=template, keep=3600),
     "cached": lambda template: redlatch.cached(template, keep=LONG),
 }
 
@@ -164,7 +164,7 @@ def measure(value: object) -> str:
 
     plain = redlatch.lock("x/{v}")(held_name)(value)
     escaped = redlatch.lock("x/{v:escape}")(held_name)(value)
-    assert redlatch.once("x/{v}", slot="slot")(held_name)(value) == plain
+    assert redlatch.once("x/{v}", slot="slot", keep=3600)(held_name)(value) == plain
 
     cache = DictCache()
     redlatch.cached("x/{v}", keep=LONG, cache=cache)(lambda v: "result")(value)

@@ -8,7 +8,7 @@ from redlatch._names._template import Template
 
 @pytest.mark.parametrize("name", ["/a", "a/", " a", "a ", "a//b", "a\x7f", "a" * 201], ids=ascii)
 def test_name_outside_the_rules_is_rejected(name):
-    for create in redlatch.lock, lambda slot: redlatch.once("x", slot=slot):
+    for create in redlatch.lock, lambda slot: redlatch.once("x", slot=slot, keep=3600):
         with pytest.raises(ValueError):
             create(name)
 

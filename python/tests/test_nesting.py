@@ -240,8 +240,8 @@ def test_sets_of_locks_deadlock_if_they_overlap(agent, names, deadlocks):
 @pytest.mark.parametrize(
     ("outer", "inner", "deadlocks"),
     [
-        ({"slot": "1"}, {"slot": "1"}, True),
-        ({"slot": "1"}, {"slot": "2"}, False),
+        ({"slot": "1", "keep": 3600}, {"slot": "1", "keep": 3600}, True),
+        ({"slot": "1", "keep": 3600}, {"slot": "2", "keep": 3600}, False),
         ({"per": "day"}, {"per": "hour"}, False),
     ],
 )
@@ -357,13 +357,10 @@ def test_released_mutex_keeps_no_hold(agent):
     assert held not in redlatch._holds._mutex._blocks
 
 
-def test_job_that_fails_with_the_result_of_another_job_warns(agent, caplog):
-    agent.reply("once", ok(), error("done"), error("done"))
-    for outer in redlatch.once("outer", slot="1"), redlatch.lock("plain"):
-        with pytest.raises(redlatch.AlreadyDone), outer, redlatch.once("inner", slot="1"):
-            pass
-    [warning] = caplog.messages
-    assert warning.startswith("job 'outer' failed with the AlreadyDone of job 'inner'")
+def test_job_does_not_fail_with_the_result_of_another_job(agent):
+    agent.reply("once", ok(), error("done"))
+    with pytest.raises(RuntimeError), redlatch.once("outer", every=1):
+        redlatch.once("inner", every=1).__enter__()
 
 
 @pytest.mark.parametrize(

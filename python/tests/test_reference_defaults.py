@@ -164,15 +164,13 @@ def expect_within():
 
 
 @probe("lock", "tz")
-def lock_zone(monkeypatch):
-    monkeypatch.setenv("TZ", "Asia/Tokyo")
+def lock_zone():
     [job] = recorded_jobs(redlatch.lock("x", expect_at=NIGHTLY))
     return f'`"{job["schedule"]["tz"]}"`'
 
 
 @probe("once", "tz")
-def once_zone(monkeypatch):
-    monkeypatch.setenv("TZ", "Asia/Tokyo")
+def once_zone():
     with redlatch.once("x", schedule=NIGHTLY) as run:
         return f'`"{run.scheduled_time.tzname()}"`'
 
@@ -185,13 +183,20 @@ def once_wait():
 
 @probe("once", "keep")
 def keep():
-    with redlatch.once("x", slot="a"):
-        pass
-    return duration(stored_lock("x@a")["seal"]["left_ms"] / 1000)
+    with pytest.raises(ValueError, match="requires keep"):
+        redlatch.once("x", slot="a")
+    return "`None`"
+
+
+@probe("lock", "keep_error")
+def keep_error():
+    with suppress(KeyError), redlatch.lock("x", history=True):
+        raise KeyError("secret")
+    return f"`{'secret' in command('history', '--json')}`"
 
 
 def fail_job():
-    with suppress(KeyError), redlatch.once("x", slot="a"):
+    with suppress(KeyError), redlatch.once("x", slot="a", keep=3600):
         raise KeyError
 
 
@@ -208,7 +213,7 @@ def attempts():
 @probe("once", "keep_failed")
 def keep_failed():
     fail_job()
-    return f"`{raises(redlatch.AlreadyDone, redlatch.once('x', slot='a'))}`"
+    return f"`{raises(redlatch.AlreadyDone, redlatch.once('x', slot='a', keep=3600))}`"
 
 
 def windows_where(condition):

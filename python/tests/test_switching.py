@@ -203,7 +203,7 @@ def test_old_check_around_once_does_not_repeat_a_job(name, r, redis_url):
             runs.append("old")
 
     def new():
-        with suppress(redlatch.AlreadyDone), locks.once(f"nightly/{name}", slot="today"):
+        with suppress(redlatch.AlreadyDone), locks.once(f"nightly/{name}", slot="today", keep=3600):
             runs.append("new")
 
     def both():
@@ -230,7 +230,9 @@ def test_old_check_in_a_script_leaves_a_failed_run_to_the_operator(
 ):
     both = pages.example(PAGE, "job:export", "sh").replace("-h redis-1", f"-u {private_redis_url}")
     both = both.replace(PRINTED_URL, private_redis_url)
-    both = re.sub("--schedule '.*' --tz UTC", "--slot today", both)  # the test can span 02:00
+    both = re.sub(
+        "--schedule '.*' --tz UTC", "--slot today --keep 1d", both
+    )  # the test can span 02:00
     check, new = both.split("&&")
     old = f"{check} && ./export.sh | gzip > export.gz"
     (tmp_path / "redlatch").symlink_to(binary)

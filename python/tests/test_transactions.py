@@ -217,7 +217,7 @@ def test_sqlite_excludes_the_next_holder_until_the_commit(sqlite_path):
 def test_concurrent_holders_are_admitted_in_any_order(postgres_url, name):
     Path(os.environ["REDLATCH_CONFIG"]).write_text('[locks."configured/*"]\nslots = 2\n')
     pairs = [
-        [redlatch.once(name, slot=slot) for slot in "ab"],
+        [redlatch.once(name, slot=slot, keep=3600) for slot in "ab"],
         [redlatch.once(f"{name}/report", per=per) for per in ("month", "week")],
         [redlatch.lock(f"{name}/semaphore", slots=2) for _ in range(2)],
         [redlatch.lock(f"{name}/readers", shared=True) for _ in range(2)],
@@ -241,10 +241,10 @@ def test_slot_shares_its_row_with_earlier_releases(sqlite_path, write):
             return connection.execute(_fence.GUARD.replace("%s", "?"), row).rowcount == 1
 
     for slot, write_later in ("a", write), ("b", write_as_v04):
-        job = redlatch.once("payment", slot=slot, ttl=LONG, on_lost="warn")
+        job = redlatch.once("payment", slot=slot, keep=3600, ttl=LONG, on_lost="warn")
         with pytest.raises(redlatch.LockLost, match="a later holder"), job as stale:
             displace(f"payment@{slot}")
-            with redlatch.Client() as other, other.once("payment", slot=slot) as later:
+            with redlatch.Client() as other, other.once("payment", slot=slot, keep=3600) as later:
                 write_later(later)
             assert not write_as_v04(stale)
             write(stale)
@@ -252,8 +252,8 @@ def test_slot_shares_its_row_with_earlier_releases(sqlite_path, write):
 
 def test_slot_rejects_a_stale_holder_that_its_store_still_confirms(tmp_path, write):
     replaced = redlatch.Client(f"file:{tmp_path}/replaced")  # like a master after a failover
-    with replaced, replaced.once("payment", slot="a") as stale:
-        with redlatch.once("payment", slot="a") as later:
+    with replaced, replaced.once("payment", slot="a", keep=3600) as stale:
+        with redlatch.once("payment", slot="a", keep=3600) as later:
             write(later)
         with pytest.raises(redlatch.LockLost, match="a later holder"):
             write(stale)

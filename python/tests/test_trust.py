@@ -348,7 +348,7 @@ def test_guard_that_finds_a_loss_records_it(agent):
 
 def test_lost_run_is_released_as_a_failure(agent):
     agent.reply("check", error("lost"))
-    with pytest.raises(redlatch.LockLost), redlatch.once("x", slot="1") as run:
+    with pytest.raises(redlatch.LockLost), redlatch.once("x", slot="1", keep=3600) as run:
         run.result = "done"
         agent.run_threads()
     assert agent.sent("release", "failed") == [True]
@@ -396,7 +396,7 @@ def test_responding_agent_decides_whether_a_late_release_is_a_loss(agent):
 )
 def test_unconfirmed_run_warns_if_it_should_count(agent, caplog, fails, keep_failed, warns):
     agent.reply("release", error("not_released"))
-    with redlatch.once("x", slot="1", keep_failed=keep_failed) as run:
+    with redlatch.once("x", slot="1", keep=3600, keep_failed=keep_failed) as run:
         run.release(failed=fails)
     assert ("NOT RECORDED" in caplog.text) == warns
 
@@ -406,7 +406,7 @@ def test_unconfirmed_run_warns_if_it_should_count(agent, caplog, fails, keep_fai
     [(ValueError, False), (SystemExit, False), (KeyboardInterrupt, True)],
 )
 def test_release_reports_why_a_block_failed(agent, exception, interrupted):
-    with pytest.raises(exception), redlatch.once("x", slot="1"):
+    with pytest.raises(exception), redlatch.once("x", slot="1", keep=3600):
         raise exception("a" * 501)
     assert agent.sent("release", "failed") == [True]
     assert agent.sent("release", "interrupted") == [interrupted]
@@ -431,7 +431,7 @@ def test_sequential_calls_use_one_connection(agent):
     with pytest.raises(redlatch.LockHeld):
         redlatch.acquire("x", wait=0)
     redlatch.acquire("x").release()
-    redlatch.mark("x", slot="1")
+    redlatch.mark("x", slot="1", keep=3600)
     redlatch.acquire("x").release()
     assert len(agent.sockets) == 1
 

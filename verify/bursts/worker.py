@@ -112,7 +112,7 @@ class Worker:
             case "history":
                 return self.client.lock(name, wait=LOCK_WAIT, pause=True, history=True)
             case "scheduled":
-                return self.client.once(name, slot=SLOT_NAME, pause=True, history=True)
+                return self.client.once(name, slot=SLOT_NAME, keep=3600, pause=True, history=True)
             case "brief_wait":
                 return self.client.lock(name, wait=BRIEF_WAIT)
             case "one_read_lock":
@@ -129,7 +129,7 @@ class Worker:
                 return self.client.lock(CROWD_NAME, wait=0)
             case "one_job":
                 slot = name.rpartition("/")[2]
-                return self.client.once(CROWD_NAME, slot=slot, pause=True, history=True)
+                return self.client.once(CROWD_NAME, slot=slot, keep=3600, pause=True, history=True)
         raise ValueError(f"the Python worker has no operation {operation!r}")
 
 

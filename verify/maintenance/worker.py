@@ -40,7 +40,7 @@ def try_lock(name: str) -> None:
 
 
 def try_done_job() -> None:
-    with contextlib.suppress(redlatch.AlreadyDone), redlatch.once(DONE_JOB, slot=SLOT):
+    with contextlib.suppress(redlatch.AlreadyDone), redlatch.once(DONE_JOB, slot=SLOT, keep=3600):
         report(f"{DONE_JOB}.runs")
 
 

@@ -80,7 +80,7 @@ func (w *workload) startJob(role, url, name, script string, args ...string) *pro
 }
 
 func (w *workload) startOnce(name, script string, flags ...string) *process {
-	return w.startJob("the job "+name, w.url, name, script, append([]string{"once", "--slot", jobSlot}, flags...)...)
+	return w.startJob("the job "+name, w.url, name, script, append([]string{"once", "--slot", jobSlot, "--keep", "30d"}, flags...)...)
 }
 
 func (w *workload) runs(name string) int { return len(w.lines(name + ".runs")) }

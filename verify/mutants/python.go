@@ -138,12 +138,12 @@ var pythonMutants = []Mutant{
 	},
 
 	// Hazard: A job fails with the AlreadyDone of an inner job, which its caller takes for its own.
-	// Safeguard: A warning names both jobs.
+	// Safeguard: The job raises another error.
 	{
-		Name: "the AlreadyDone of an inner job causes no warning",
-		File: "python/src/redlatch/_holds/_blocks.py", Func: "Block._exit",
-		Old: "_log.warning(", New: "print(",
-		Pytest: "test_nesting.py::test_job_that_fails_with_the_result_of_another_job_warns",
+		Name: "the AlreadyDone of an inner job passes for the outer job's",
+		File: "python/src/redlatch/_holds/_blocks.py", Func: "Block._hides_failure",
+		Old: "not is_same_job", New: "False",
+		Pytest: "test_nesting.py::test_job_does_not_fail_with_the_result_of_another_job",
 	},
 
 	// Hazard: A load ends after a forget, or after the loss of its lock.

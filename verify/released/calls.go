@@ -371,16 +371,16 @@ func (s *script) backgroundProcesses() {
 
 func (s *script) onces() {
 	s.call("never", "once", "--json", "--slot", "a", "--status", "daily")
-	s.call("never", "once", "--json", "--slot", "a", "--attempts", "3", "daily", "--", "true")
-	s.call("done", "once", "--json", "--slot", "a", "daily", "--", "true")
-	s.call("done, --done-exit-code", "once", "--slot", "a", "--done-exit-code", "9", "daily", "--", "true")
+	s.call("never", "once", "--json", "--slot", "a", "--keep", "30d", "--attempts", "3", "daily", "--", "true")
+	s.call("done", "once", "--json", "--slot", "a", "--keep", "30d", "daily", "--", "true")
+	s.call("done, --done-exit-code", "once", "--slot", "a", "--keep", "30d", "--done-exit-code", "9", "daily", "--", "true")
 	s.call("done", "once", "--json", "--slot", "a", "--status", "daily")
 	s.call("done", "who", "--json", "daily@a")
 	s.call("done, --reset", "once", "--json", "--slot", "a", "--reset", "--yes", "daily")
-	s.call("the command ends with 3", "once", "--json", "--slot", "b", "--attempts", "1", "daily", "--", "sh", "-c", "exit 3")
-	s.call("tried too often", "once", "--json", "--slot", "b", "--attempts", "1", "daily", "--", "true")
+	s.call("the command ends with 3", "once", "--json", "--slot", "b", "--keep", "30d", "--attempts", "1", "daily", "--", "sh", "-c", "exit 3")
+	s.call("tried too often", "once", "--json", "--slot", "b", "--keep", "30d", "--attempts", "1", "daily", "--", "true")
 	s.call("tried", "once", "--json", "--slot", "b", "--status", "daily")
-	s.call("the command ends with 3, --keep-failed", "once", "--slot", "c", "--keep-failed", "daily", "--", "sh", "-c", "exit 3")
+	s.call("the command ends with 3, --keep-failed", "once", "--slot", "c", "--keep", "30d", "--keep-failed", "daily", "--", "sh", "-c", "exit 3")
 	s.call("failed", "once", "--json", "--slot", "c", "--status", "daily")
 	s.during(begun, []string{"once", "--per", "month", "monthly", "--", "sh", "-c", "echo BEGUN; exec sleep 3600"}, func(string) {
 		s.call("running", "once", "--json", "--per", "month", "--status", "monthly")

@@ -110,12 +110,12 @@ func agentJobs(a *agent) {
 	send := a.record
 	hold := send("once", "never", `,"name":"job","slot":"a","keep_ms":%d,"attempts":2,"fingerprint":"f"`, hour)
 	send("release", "a result", `,"hold":%d,"value":"v"`, hold)
-	send("once", "done", `,"name":"job","slot":"a"`)
-	send("once", "another fingerprint", `,"name":"job","slot":"a","fingerprint":"g"`)
+	send("once", "done", `,"name":"job","slot":"a","keep_ms":3600000`)
+	send("once", "another fingerprint", `,"name":"job","slot":"a","keep_ms":3600000,"fingerprint":"g"`)
 	send("reset", "done", `,"name":"job","slot":"a"`)
-	hold = send("once", "one attempt", `,"name":"job","slot":"b","attempts":1`)
+	hold = send("once", "one attempt", `,"name":"job","slot":"b","keep_ms":3600000,"attempts":1`)
 	send("release", "a failure", `,"hold":%d,"failed":true,"value":"v"`, hold)
-	send("once", "spent", `,"name":"job","slot":"b","attempts":1`)
+	send("once", "spent", `,"name":"job","slot":"b","keep_ms":3600000,"attempts":1`)
 	hold = send("once", "a cache entry", `,"name":"entry","after_ms":%d,"failed_for_ms":%[1]d`, hour)
 	send("release", "a binary result", `,"hold":%d,"value_base64":"/w=="`, hold)
 	send("once", "a binary result", `,"name":"entry","after_ms":%d`, hour)
@@ -124,7 +124,7 @@ func agentJobs(a *agent) {
 	send("mark", "second", `,"name":"event","every_ms":%d`, hour)
 
 	hold = send("acquire", "a schedule", `,"name":"scheduled","expect_at":"0 2 * * *","tz":"Asia/Tokyo","expect_within_ms":%d`, hour)
-	step := send("once", "a step", `,"name":"step","slot":"a","parent":%d`, hold)
+	step := send("once", "a step", `,"name":"step","slot":"a","keep_ms":3600000,"parent":%d`, hold)
 	send("release", "interrupted", `,"hold":%d,"interrupted":true`, step)
 	send("release", "a reason", `,"hold":%d,"failed":true,"reason":"r"`, hold)
 

@@ -60,7 +60,7 @@ func (s *script) populate(stored *Stored, f func()) {
 	s.invoke(nil, "run", "--hold-at-least", day, "closed", "--", "true")
 	s.invoke(nil, "acquire", "taken")
 	s.invoke(nil, "break", "--yes", "--reason", "a reason", "--owner", "ann", "--take", "--for", day, "taken")
-	s.invoke(nil, "once", "--slot", "today", "--attempts", "3", "job", "--", "true")
+	s.invoke(nil, "once", "--slot", "today", "--keep", "30d", "--attempts", "3", "job", "--", "true")
 	s.writeJobRecords()
 	s.writeSchedule()
 	s.writeCacheEntry()

@@ -232,7 +232,7 @@ func checkUpgrade(t *testing.T, url string, stored *Stored, crashed int) {
 	next("taken")
 
 	has(want(0, "once", "--slot", "today", "--status", "--json", "job"), `"state":"done"`, `"attempts":[{`)
-	want(0, "once", "--slot", "today", "job", "--", "false") // skipped, so it cannot fail
+	want(0, "once", "--slot", "today", "--keep", "30d", "job", "--", "false") // skipped, so it cannot fail
 
 	if stored.JobRecords {
 		checkJobRecords(t, s)

@@ -224,11 +224,11 @@ func TestAgentSharesConfigurationAndRecords(t *testing.T) {
 	c.send(`{"id":2,"op":"acquire","name":"a/x"}`).expect(`"ttl_ms":540000`)
 	c.send(`{"id":3,"op":"acquire","name":"a/x"}`).expect(`"held"`, `"owner":"ci"`, `"command":"job.py"`, `"k":"v"`)
 
-	c.send(`{"id":4,"op":"once","name":"job","slot":"s"}`).expect(`"ttl_ms":420000`)
+	c.send(`{"id":4,"op":"once","name":"job","slot":"s","keep_ms":3600000}`).expect(`"ttl_ms":420000`)
 	c.send(`{"id":5,"op":"release","hold":4,"failed":true,"value":"disk full"}`).expect(`{"id":5}`)
 	wantContains(t, start(t, store, "once", "--slot", "s", "--status", "ns/job").want(0).out.String(), "disk full")
-	start(t, store, "once", "--slot", "s", "ns/job", "--", "true").want(0)
-	c.send(`{"id":6,"op":"once","name":"job","slot":"s"}`).expect(`"done"`)
+	start(t, store, "once", "--slot", "s", "--keep", "30d", "ns/job", "--", "true").want(0)
+	c.send(`{"id":6,"op":"once","name":"job","slot":"s","keep_ms":3600000}`).expect(`"done"`)
 }
 
 func TestAgentSharesPausesAndHistory(t *testing.T) {

@@ -15,7 +15,7 @@ func TestStoppedBackgroundWorkNeedsAttention(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	const cause = "It left background processes"
-	start(t, store, "once", "--history", "--wait-background=false", "--slot", "monday", "-c", "sleep 1000 &", "backup").want(0)
+	start(t, store, "once", "--history", "--wait-background=false", "--slot", "monday", "--keep", "30d", "-c", "sleep 1000 &", "backup").want(0)
 	wantContains(t, start(t, store, "history", "--failed", "-q").want(1).out.String(), "backup", cause)
 	serve := startExporter(t, store)
 	serve.waitForText("metrics", `redlatch_job_failed{name="backup"} 1`)
@@ -24,11 +24,11 @@ func TestStoppedBackgroundWorkNeedsAttention(t *testing.T) {
 		t.Errorf("the page shows the run as healthy:\n%s", page)
 	}
 
-	if out := start(t, store, "once", "--history", "--slot", "monday", "-c", "echo again", "backup").want(0).out.String(); out != "" {
+	if out := start(t, store, "once", "--history", "--slot", "monday", "--keep", "30d", "-c", "echo again", "backup").want(0).out.String(); out != "" {
 		t.Errorf("the job ran again in its period and printed %q", out)
 	}
 	start(t, store, "history", "--failed", "-q").want(1)
-	start(t, store, "once", "--history", "--slot", "tuesday", "backup", "true").want(0)
+	start(t, store, "once", "--history", "--slot", "tuesday", "--keep", "30d", "backup", "true").want(0)
 	start(t, store, "history", "--failed", "-q").want(0).wantSilent()
 }
 

@@ -38,7 +38,7 @@ func TestBackgroundProcessesKeepTheLock(t *testing.T) {
 	for name, c := range map[string]struct{ config, args, lock string }{
 		"run":           {"", "run x", "x"},
 		"--no-guard":    {"", "run --no-guard x", "x"},
-		"once":          {"", "once --slot s x", "x@s"},
+		"once":          {"", "once --slot s --keep 30d x", "x@s"},
 		"elect":         {"", "elect --once --wait-background x", "x"},
 		"flock":         {"", "flock /no-such-file", "flock/no-such-file"},
 		"configuration": {"[defaults]\nwait_background = true", "elect --once x", "x"},

@@ -216,7 +216,7 @@ func TestDoctorFixKeepsRecordsOnRedlock(t *testing.T) {
 	}
 	store := "redlock://" + strings.Join(hosts, ",") + "?longest_ttl=10s&ttl=10s"
 	runJob := func() string {
-		return start(t, store, "once", "--retry-start", "1m", "--attempts", "2", "--slot", "a", "job", "--", "echo", "ran").want(0).out.String()
+		return start(t, store, "once", "--retry-start", "1m", "--attempts", "2", "--slot", "a", "--keep", "30d", "job", "--", "echo", "ran").want(0).out.String()
 	}
 	wantContains(t, runJob(), "ran")
 	for _, s := range servers {

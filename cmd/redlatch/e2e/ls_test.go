@@ -148,7 +148,7 @@ func TestLsAcceptsPatterns(t *testing.T) {
 	for _, name := range []string{"nightly/a", "nightly/b/c", "weekly/a", "odd[1]"} {
 		acquired(t, store, "--ttl", "1h", name)
 	}
-	start(t, store, "once", "--slot=s", "daily/a", "true").want(0)
+	start(t, store, "once", "--slot=s", "--keep=30d", "daily/a", "true").want(0)
 	for pattern, want := range map[string][]string{
 		"nightly/*": {"nightly/a", "nightly/b/c"},
 		"*/a":       {"daily/a@s", "nightly/a", "weekly/a"},

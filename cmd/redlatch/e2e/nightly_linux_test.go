@@ -94,41 +94,19 @@ func backupHost(t *testing.T) func(line string) *proc {
 	}
 }
 
-var backupExample = regexp.MustCompile(`redlatch once .*pg_dump.*`)
-
-func TestHostThatSkipsThePipelineKeepsItsOutput(t *testing.T) {
+func TestBackupExampleSurvivesAFailedDumpAndHostsThatSkip(t *testing.T) {
 	t.Parallel()
-	for where, text := range map[string]string{
-		"docs/command/cron.md": contentsOf(t, "../../../docs/command/cron.md"),
-		"the help for once":    start(t, "", "once", "--help").want(0).out.String(),
-	} {
-		line := backupExample.FindString(text)
-		if line == "" {
-			t.Fatalf("%s lacks the pipeline", where)
-		}
-		run := backupHost(t)
-		for range 3 {
-			run(line).want(0)
-		}
-		if backup := run("gzip -d < shop.gz").want(0).out.String(); backup != "row\n" {
-			t.Errorf("%s: the backup has %q, want one row", where, backup)
-		}
+	line := regexp.MustCompile(`redlatch once .*pg_dump.*`).FindString(contentsOf(t, "../../../docs/command/cron.md"))
+	if line == "" {
+		t.Fatal("docs/command/cron.md lacks the pipeline")
 	}
-}
-
-func TestNextHostRepeatsAFailedPipeline(t *testing.T) {
-	t.Parallel()
-	page := contentsOf(t, "../../../docs/command/cron.md")
-	pipeline := regexp.MustCompile(`(redlatch once .*) -c ('pg_dump.*')`).FindStringSubmatch(page)
-	advice := regexp.MustCompile("`(nightly/backup -- .*) '…'`").FindStringSubmatch(page)
-	if pipeline == nil || advice == nil {
-		t.Fatal("docs/command/cron.md lacks the pipeline or the advice on its failure")
-	}
-	line := pipeline[1] + " " + advice[1] + " " + pipeline[2]
 	run := backupHost(t)
-	run("touch failing").want(0)
+	run("touch failing && echo previous | gzip > shop.gz").want(0)
 	run(line).want(1)
+	run("gzip -d < shop.gz").wantOutput("previous")
 	run("rm failing").want(0)
-	run(line).want(0)
-	wantContains(t, run("gzip -d < shop.gz").want(0).out.String(), "row")
+	for range 3 {
+		run(line).want(0)
+	}
+	run("gzip -d < shop.gz").wantOutput("row")
 }

@@ -78,7 +78,7 @@ func TestOnce(t *testing.T) {
 			t.Errorf("done: %v", doc)
 		}
 		start(t, store, "once", "--per", "day", "x", "--", "true").want(0) // another period
-		start(t, store, "once", "--slot", "2026-11-30", "x", "--", "echo", "slot").wantOutput("slot")
+		start(t, store, "once", "--slot", "2026-11-30", "--keep", "30d", "x", "--", "echo", "slot").wantOutput("slot")
 
 		start(t, store, "once", "--per", "month", "--reset", "x").want(codeUsage)
 		wantContains(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "reset; the job can run again")
@@ -136,7 +136,7 @@ func TestOnceResetPrintsJSON(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		once := func(args ...string) *proc {
-			return start(t, store, append([]string{"once", "--slot", "a"}, args...)...).want(0)
+			return start(t, store, append([]string{"once", "--slot", "a", "--keep", "30d"}, args...)...).want(0)
 		}
 		once("x", "--", "true")
 		for _, forgotten := range []bool{true, false} {
@@ -202,7 +202,7 @@ func TestOnceCompletionNotReplicated(t *testing.T) {
 func TestWhoShowsPeriodLocks(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
-		start(t, store, "once", "--slot", "a", "x", "--", "true").want(0)
+		start(t, store, "once", "--slot", "a", "--keep", "30d", "x", "--", "true").want(0)
 		wantContains(t, start(t, store, "who", "x").want(0).out.String(), "x is free", "x@a is completed by")
 		wantContains(t, start(t, store, "who", "--json", "x").want(0).out.String(), `"state":"free"`, `"once":[{`, `"name":"x@a"`)
 	})
@@ -278,7 +278,7 @@ func TestOnceHelpListsOneExitCodeForAPausedJob(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	start(t, store, "pause", "job", "--for", "1h", "--reason", "upgrade").want(0)
-	start(t, store, "once", "--slot", "1", "job", "true").want(0)
+	start(t, store, "once", "--slot", "1", "--keep", "30d", "job", "true").want(0)
 	_, codes, _ := strings.Cut(start(t, "", "help", "once").want(0).out.String(), "Exit codes:\n")
 	codes, _, _ = strings.Cut(codes, "\n\n")
 	var listed []string

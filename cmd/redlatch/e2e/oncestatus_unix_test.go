@@ -41,8 +41,8 @@ func TestRunningOnceJobIsNotReportedFree(t *testing.T) {
 func TestBreakDoesNotChooseBetweenOnceJobs(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	runningOnce(t, store, "--slot=a", "job")
-	runningOnce(t, store, "--slot=b", "job")
+	runningOnce(t, store, "--slot=a", "--keep=30d", "job")
+	runningOnce(t, store, "--slot=b", "--keep=30d", "job")
 	wantContains(t, start(t, store, "break", "job", "--yes", "--reason", "stuck").want(codeUsage).err.String(), "job@a", "job@b")
 }
 
@@ -57,7 +57,9 @@ func TestNameWithAtSignIsNotAOnceJob(t *testing.T) {
 func TestOnceStatusReportsFailedRun(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
-		once := func(args ...string) *proc { return start(t, store, append([]string{"once", "--slot=s"}, args...)...) }
+		once := func(args ...string) *proc {
+			return start(t, store, append([]string{"once", "--slot=s", "--keep=30d"}, args...)...)
+		}
 		status := func() map[string]any { return document(t, once("--status", "--json", "job").want(0).out.String()) }
 
 		wantContains(t, once("--status", "job").want(0).out.String(), "no run recorded")
@@ -83,20 +85,31 @@ func TestOnceWarnsWhenHostIsNotOnUTC(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		zone, flags string
-		warns       bool
+		isRejected  bool
 	}{
 		{"Europe/Helsinki", "-q --per day", true},
 		{"Europe/London", "--per week", true}, // also in winter
 		{"Europe/Helsinki", "--per day --tz UTC", false},
-		{"Europe/Helsinki", "--per day --json", false},
+		{"Europe/Helsinki", "--per day --json", true},
 		{"Europe/Helsinki", "--per hour", false},
 		{"UTC", "--per day", false},
 		{"Europe/Helsinki", "--schedule @daily --history=false", true},
 		{"Europe/Helsinki", "--schedule @daily --tz UTC", false},
 	} {
-		p := startEnv(t, environ(urlVariable+"=file:"+t.TempDir(), "TZ="+c.zone), strings.Fields("once "+c.flags+" job true")...).want(0)
-		if got := p.err.String(); strings.Contains(got, "--tz") != c.warns {
-			t.Errorf("TZ=%s once %s: stderr = %q, want a warning: %v", c.zone, c.flags, got, c.warns)
+		p := startEnv(t, environ(urlVariable+"=file:"+t.TempDir(), "TZ="+c.zone), strings.Fields("once "+c.flags+" job echo ran")...)
+		isRejected := p.code() == codeUsage && p.out.String() == "" && strings.Contains(p.err.String(), "needs a time zone")
+		if isRejected != c.isRejected || (!isRejected && p.code() != 0) {
+			t.Errorf("TZ=%s once %s: exit code %d, stderr %q", c.zone, c.flags, p.code(), p.err.String())
 		}
 	}
+}
+
+func TestSlotRequiresKeep(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	wantContains(t, start(t, store, "once", "--slot", "a", "job", "true").want(codeUsage).err.String(), "--keep 365d")
+	start(t, store, "once", "--slot", "a", "--keep", "365d", "job", "true").want(0)
+	start(t, store, "once", "--slot", "a", "--status", "--require-success", "job").want(0)
+	start(t, store, "once", "--slot", "a", "--reset", "--yes", "job").want(0)
+	start(t, store, "once", "--slot", "a", "--status", "--require-success", "job").want(1)
 }

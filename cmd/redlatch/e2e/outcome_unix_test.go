@@ -27,7 +27,7 @@ func TestInterruptedRunIsRetried(t *testing.T) {
 	t.Parallel()
 	for sig, want := range map[syscall.Signal]string{syscall.SIGTERM: "interrupted", syscall.SIGUSR1: "ok"} {
 		store := "file:" + t.TempDir()
-		job := []string{"once", "--history", "--slot", "s", "--ttl", longTTL, "x", "sh", "-c"}
+		job := []string{"once", "--history", "--slot", "s", "--keep", "30d", "--ttl", longTTL, "x", "sh", "-c"}
 		p := start(t, store, append(job, "trap 'exit 0' TERM USR1; echo started; while :; do sleep 0.1; done")...)
 		p.waitFor(&p.out, "started").signal(sig)
 		p.want(0)
@@ -49,7 +49,7 @@ func TestCommandThatCannotStartIsRecorded(t *testing.T) {
 		}
 	}
 	once := func(args ...string) *proc {
-		return start(t, store, append([]string{"once", "--expect", "25h", "--slot", "s", "--keep-failed"}, args...)...)
+		return start(t, store, append([]string{"once", "--expect", "25h", "--slot", "s", "--keep", "30d", "--keep-failed"}, args...)...)
 	}
 	for name, code := range map[string]int{"plain": 126, "missing": 127, "late": 126} {
 		once(name, filepath.Join(dir, name)).want(code)
@@ -81,7 +81,7 @@ func TestPauseDoesNotSilentlySkipAStep(t *testing.T) {
 		{"run", "a/step", "", codeHeld},
 		{"elect", "a/", "", 0}, // a leader's jobs are not its steps
 	} {
-		script := `"$0" pause -q "$1" --for 1h >/dev/null && "$0" once -q --slot s a/step echo ran`
+		script := `"$0" pause -q "$1" --for 1h >/dev/null && "$0" once -q --slot s --keep 30d a/step echo ran`
 		p := start(t, "file:"+t.TempDir(), c.outer, "--ttl", longTTL, "a/all", "sh", "-c", script, binary, c.pattern).want(c.code)
 		if got := p.out.String(); got != c.out {
 			t.Errorf("%s with %s paused: stdout %q, want %q", c.outer, c.pattern, got, c.out)

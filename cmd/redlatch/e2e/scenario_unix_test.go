@@ -33,13 +33,13 @@ import (
 // input: "ok", "fail", or "step" to run a nested job. If it is refused, it prints "paused" or
 // "unavailable".
 
-const shellJob = `exec "$0" once -q --slot s --ttl 10m -E 75 --retry-start "$2" --expect-at "0 2 * * 1-5" --tz Asia/Tokyo --expect-within 2h "$1" sh -c '
+const shellJob = `exec "$0" once -q --slot s --keep 30d --ttl 10m -E 75 --retry-start "$2" --expect-at "0 2 * * 1-5" --tz Asia/Tokyo --expect-within 2h "$1" sh -c '
 	trap "exit 0" INT
 	echo started
 	read order
 	case $order in
 	fail) exit 3 ;;
-	step) "$0" once --slot s --ttl 10m "$1-step" echo step ;;
+	step) "$0" once --slot s --keep 30d --ttl 10m "$1-step" echo step ;;
 	esac' "$0" "$1"`
 
 func init() {
@@ -74,7 +74,7 @@ func goJob(name, retry string) error {
 		return err
 	}
 	defer func() { _ = locks.Close(context.Background()) }()
-	job := jobs.Job{Locker: locks, Name: name, ExpectAt: schedule.MustParse("0 2 * * 1-5", "Asia/Tokyo"), ExpectWithin: 2 * time.Hour}
+	job := jobs.Job{Locker: locks, Name: name, KeepError: true, ExpectAt: schedule.MustParse("0 2 * * 1-5", "Asia/Tokyo"), ExpectWithin: 2 * time.Hour}
 	slot, o := once.Slot("s", time.Hour), once.Options{Lock: redlatch.Options{TTL: 10 * time.Minute, RetryFor: retryFor}}
 	_, err = job.Once(ctx, slot, o, func(ctx context.Context, _ *redlatch.Held) (string, error) {
 		fmt.Println("started")
@@ -246,7 +246,7 @@ var scenarios = map[string]scenario{
 	"failure": {
 		act:     func(j *scenarioJob) { j.order("fail") },
 		printed: "started", status: statusFailed, history: "failed/failed", metrics: "deadline failed",
-		reason: "go:disk full|command:|python:OSError: disk full", // the command has its exit code
+		reason: "go:disk full|command:|python:OSError at job.py:10: disk full", // the command has its exit code
 	},
 	"crash": {
 		act: func(j *scenarioJob) {

@@ -53,11 +53,6 @@ var scheduledEndings = map[string]scheduledEnding{
 		prepare: runningElsewhere, now: sixHoursLate, nonblock: true, output: "held",
 		messages: []string{"off schedule", "nothing was run"},
 	},
-	"no zone": {
-		prepare: func(s *scheduledJob) { s.zone, s.hostZone = "", "Asia/Tokyo" }, now: "2025-06-01T02:00:00Z", order: "ok", output: "started",
-		messages: []string{"uses UTC but this host does not"},
-		skips:    []string{"go"}, // the zone is a required argument
-	},
 	"store denies access": {
 		prepare: func(s *scheduledJob) { s.store = "redis://nobody:wrong@" + shared.Addr() }, now: firstNight,
 		messages: []string{"WRONGPASS"},

@@ -27,6 +27,7 @@ class Claim(NamedTuple):
     fields: Message
     reentrant: bool = False
     on_lost: LossAction = None
+    keep_error: bool = False
     stop: Stop | None = None  # ends a blocking wait
 
     @property

@@ -10,9 +10,11 @@ try:
     with redlatch.once(
         name,
         slot="s",
+        keep=3600,
         ttl=600,
         wait=int(retry),
         pause=True,
+        keep_error=True,
         expect_at="0 2 * * 1-5",
         expect_within=7200,
         tz="Asia/Tokyo",
@@ -25,7 +27,7 @@ try:
         if order == "fail":
             raise OSError("disk full")
         if order == "step":
-            with redlatch.once(name + "-step", slot="s", ttl=600, pause=True):
+            with redlatch.once(name + "-step", slot="s", keep=3600, ttl=600, pause=True):
                 print("step")
 except redlatch.Paused:
     print("paused")

@@ -166,8 +166,21 @@ func TestOutageErrors(t *testing.T) {
 		f.agent.Warn(errDown.Error())
 		f.call("acquire", `"name":"y"`).fails("unavailable").mentions("error.message", ":xxxxx@").mentions("warnings", ":xxxxx@")
 		f.call("release", `"hold":%d`, hold).fails("not_released").has("warnings", nil)
-		f.store.down.Store(false)
-		f.call("once", `"name":"x","per":"day","wait_ms":-1`).fails("done")
+	})
+}
+
+func TestJobOutlastsOutagesAtItsStartAndItsEnd(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		const job = `"name":"x","schedule":"0 2 * * *","tz":"UTC","wait_ms":600000`
+		failFor := func(d time.Duration) {
+			f.store.down.Store(true)
+			time.AfterFunc(d, func() { f.store.down.Store(false) })
+		}
+		failFor(5 * time.Minute)
+		hold := f.call("once", job).ok().id
+		failFor(20 * time.Second)
+		f.call("release", `"hold":%d`, hold).ok()
+		f.call("once", job).fails("done")
 	})
 }
 

@@ -16,7 +16,7 @@ import (
 
 func TestOnceSharesRecordsWithGo(t *testing.T) {
 	for fields, window := range map[string]once.Window{
-		`"per":"day"`: once.Per(once.Day, nil), `"every_ms":60000`: once.Every(time.Minute), `"slot":"a"`: once.Slot("a", time.Hour),
+		`"per":"day"`: once.Per(once.Day, nil), `"every_ms":60000`: once.Every(time.Minute), `"slot":"a","keep_ms":3600000`: once.Slot("a", time.Hour),
 	} {
 		withAgent(t, func(t *testing.T, f *fixture) {
 			job := `"name":"x",` + fields

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
@@ -24,14 +23,14 @@ type windowFields struct {
 // hasZone reports whether the window depends on a time zone.
 func (f *windowFields) hasZone() bool { return f.Schedule != "" || f.Per != "" }
 
-// checkDefaultZone is called for a job that uses UTC because it names no zone. It warns, once per
-// session, if the host's scheduler probably uses another zone.
-func (s *session) checkDefaultZone(job string) {
-	s.zoneChecked.Do(func() {
-		if !period.AlwaysUTC(time.Now()) {
-			s.warn(fmt.Errorf(`job %q uses UTC but this host does not; set tz to the scheduler's time zone, or to "UTC"`, job))
-		}
-	})
+// checkDefaultZone is called for a job that names no zone. It returns an error if the host's
+// scheduler probably uses another zone than UTC, so that runs would be skipped.
+func checkDefaultZone(job string) error {
+	if period.AlwaysUTC(time.Now()) {
+		return nil
+	}
+	return invalidf(`job %q needs a time zone, because this host does not use UTC: pass tz with the scheduler's zone on every host, `+
+		`or tz="UTC" to keep the job's existing periods`, job)
 }
 
 // period returns the job's current period and the name of its lock.
@@ -54,7 +53,7 @@ func (f *windowFields) window() (w once.Window, err error) {
 			kinds++
 		}
 	}
-	length := f.Every.or(f.After.or(f.Keep.or(period.DefaultKeep)))
+	length := f.Every.or(f.After.or(f.Keep.Duration))
 	switch {
 	case kinds != 1:
 		return w, invalidf("specify exactly one of schedule, per, every_ms, after_ms or slot")
@@ -62,7 +61,9 @@ func (f *windowFields) window() (w once.Window, err error) {
 		return w, invalidf("tz requires schedule or per")
 	case f.Keep.set && f.Slot == "":
 		return w, invalidf("keep_ms requires slot")
-	case length == 0 || length > once.MaxWindow:
+	case f.Slot != "" && !f.Keep.set:
+		return w, invalidf("slot requires keep_ms, after which the job can run again for that slot")
+	case !f.hasZone() && (length == 0 || length > once.MaxWindow):
 		return w, invalidf("the window must be greater than 0 and at most %v", once.MaxWindow)
 	case f.Schedule != "":
 		return period.ParseSchedule(f.Schedule, f.Zone)
@@ -105,6 +106,9 @@ func (r *markRequest) start(ctx context.Context, s *session, c call) error {
 type resetRequest markRequest
 
 func (r *resetRequest) start(ctx context.Context, s *session, c call) error {
+	if r.Slot != "" && !r.Keep.set {
+		r.Keep = millis{Duration: once.MaxWindow, set: true} // a reset writes no record
+	}
 	p, _, err := r.period(s, r.Name)
 	if err != nil {
 		return err

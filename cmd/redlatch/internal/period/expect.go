@@ -32,6 +32,14 @@ func (e Expect) Parse() (jobstate.Expectation, error) {
 	return expect, expect.Check()
 }
 
+// MissingZone is the error for a setting that names no time zone, on a host outside UTC. The host's
+// scheduler probably uses local time, so runs would be skipped.
+func MissingZone(setting string) error {
+	f := exit.Usagef("%s needs a time zone, because this host does not use UTC; nothing was run", setting)
+	f.Hint = "pass --tz with cron's time zone on every host, or --tz UTC to keep the job's existing periods"
+	return f
+}
+
 // AlwaysUTC reports whether now's time zone matches UTC throughout the coming year.
 func AlwaysUTC(now time.Time) bool {
 	for month := range 12 {

@@ -25,9 +25,8 @@ type mode interface {
 	// skipError explains an error that means that the job need not run. It returns nil for others.
 	skipError(r *job, err error) *exit.Error
 
-	// describeRecord reports whether the release stores a record after a run with this outcome, and
-	// describes that record.
-	describeRecord(outcome jobstate.Outcome) (text string, stored bool)
+	// describeRecord describes the record that the release stores after a run with this outcome.
+	describeRecord(outcome jobstate.Outcome) string
 
 	// onInterrupted is called if the command exited with 0 after a forwarded signal.
 	onInterrupted(r *job, reason string)
@@ -62,7 +61,7 @@ type runMode struct{}
 func (runMode) traits() traits                                              { return traits{} }
 func (runMode) extend(*job, *jobrun.Run)                                    {}
 func (runMode) skipError(*job, error) *exit.Error                           { return nil }
-func (runMode) describeRecord(jobstate.Outcome) (string, bool)              { return "", false }
+func (runMode) describeRecord(jobstate.Outcome) string                      { return "" }
 func (runMode) onInterrupted(*job, string)                                  {}
 func (runMode) onNotStarted()                                               {}
 func (runMode) onNotFound(context.Context, *job, *jobstate.Run, error) bool { return true }

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
@@ -25,6 +26,9 @@ func (m onceMode) extend(_ *job, run *jobrun.Run) {
 func (m onceMode) lockFunc(r *job, options redlatch.Options, wait bool) func(context.Context) (*redlatch.Held, error) {
 	p := m.period
 	p.Locker, p.MaxWait, p.Options.Lock, p.Options.Wait = r.locks, options.MaxWait, options, wait
+	if p.Scheduled() && r.o.OnUnavailable != UnavailableWait {
+		p.Options.Lock.RetryFor = max(options.RetryFor, time.Nanosecond) // 0 would retry for the whole wait
+	}
 	waitsForever := wait && r.o.Wait == flags.Forever
 	if p.Scheduled() && waitsForever {
 		p.MaxWait = once.MaxWindow // 0 would select the window's own limit
@@ -41,14 +45,11 @@ func (m onceMode) skipError(r *job, err error) *exit.Error {
 	return f
 }
 
-func (m onceMode) describeRecord(outcome jobstate.Outcome) (text string, stored bool) {
-	switch {
-	case outcome == jobstate.Succeeded:
-		return m.period.DisplayName() + " completed", true
-	case m.period.Options.KeepFailed:
-		return m.period.DisplayName() + " failed", true
+func (m onceMode) describeRecord(outcome jobstate.Outcome) string {
+	if outcome == jobstate.Succeeded {
+		return m.period.DisplayName() + " completed"
 	}
-	return "", false
+	return m.period.DisplayName() + " failed"
 }
 
 func (m onceMode) onInterrupted(r *job, reason string) {

@@ -182,6 +182,7 @@ async def _try_beside(
         return _share(kept, claim)
     done = AlreadyDone(f"job {claim.name!r} has run in this Django transaction")
     done.name = claim.name
+    done._slot = claim.fields.get("slot")
     done.result = outcome.get("value", "")
     done.failed = outcome.get("failed", False)
     raise done

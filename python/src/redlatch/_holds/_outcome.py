@@ -1,0 +1,69 @@
+"""Interprets the exception that ends a block."""
+
+import _signal  # type: ignore[import-not-found]  # signal is slow to import
+import os
+from contextlib import suppress
+from types import FrameType
+
+from .._protocol import Message
+
+_MAX_REASON = 500
+_CO_COROUTINE = 0x80  # as in inspect, which is slow to import
+
+
+def failure(error: BaseException, keeps_text: bool) -> Message:
+    """Return the fields that release a lock after an exception. Its text can contain a secret."""
+    reason = type(error).__name__
+    for frame, line in _frames(error):
+        if _package(frame) != "redlatch":
+            reason += f" at {os.path.basename(frame.f_code.co_filename)}:{line}"
+            break
+    if keeps_text:
+        with suppress(Exception):  # __str__ can raise
+            if text := str(error).strip():
+                reason += f": {text[:_MAX_REASON]}"
+    # The other exceptions, such as KeyboardInterrupt and CancelledError, come from outside the job.
+    interrupted = not isinstance(error, (Exception, SystemExit))
+    reason = reason.encode(errors="replace").decode()
+    return {"failed": True, "interrupted": interrupted, "reason": reason}
+
+
+def is_successful_exit(error: BaseException | None) -> bool:
+    """Report whether the work itself exited with 0. A signal handler's exit interrupts the work."""
+    if not isinstance(error, SystemExit) or error.code not in (None, 0):
+        return False
+    frames = [frame for frame, _ in _frames(error)]
+    return not any(map(_is_interruption, frames, [*frames[1:], None]))
+
+
+def _is_interruption(caller: FrameType, frame: FrameType | None) -> bool:
+    """Report whether a step of a traceback is not a call by the work. frame is None at its end."""
+    if _package(caller) == "gevent":  # another greenlet has thrown the exception
+        return True
+    if _package(caller) == "asyncio" and caller.f_code.co_name == "_run":
+        return frame is None or not frame.f_code.co_flags & _CO_COROUTINE  # a callback, not a task
+    return frame is not None and _is_signal_handler(caller, frame)
+
+
+def _is_signal_handler(caller: FrameType, frame: FrameType) -> bool:
+    """Report whether a frame has received the frame that it interrupted, or runs a handler."""
+    for value in frame.f_locals.values():
+        arguments = value if type(value) is tuple else (value,)
+        if any(argument is caller for argument in arguments):
+            return True
+    handlers = map(_signal.getsignal, range(1, _signal.NSIG))
+    return any(getattr(handler, "__code__", None) is frame.f_code for handler in handlers)
+
+
+def _frames(error: BaseException) -> list[tuple[FrameType, int]]:
+    """Return the frames and lines of a traceback, outermost first, without importing a module."""
+    frames = []
+    entry = error.__traceback__
+    while entry:
+        frames.append((entry.tb_frame, entry.tb_lineno))
+        entry = entry.tb_next
+    return frames
+
+
+def _package(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__")).partition(".")[0]
