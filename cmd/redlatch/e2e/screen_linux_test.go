@@ -153,6 +153,23 @@ func TestListsFitTheTerminal(t *testing.T) {
 	})
 }
 
+func TestListOnATerminalFoldsCompletedJobs(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	start(t, store, "acquire", "--ttl", longTTL, "orders").want(0)
+	for _, name := range []string{"webhooks/1", "webhooks/2"} {
+		start(t, store, "once", "--every", "1h", name, "true").want(0)
+	}
+	folded := shownAt(t, 160, store, "ls")
+	wantContains(t, folded, "orders", "not listed: 2 records")
+	if strings.Contains(folded, "webhooks/") {
+		t.Errorf("a completed job has a row: %s", folded)
+	}
+	wantContains(t, shownAt(t, 160, store, "ls", "webhooks/"), "webhooks/1")
+	wantContains(t, shownAt(t, 160, store, "ls", "--state", "sealed"), "webhooks/1")
+	wantContains(t, start(t, store, "ls").want(0).out.String(), "webhooks/1")
+}
+
 func TestSummaryDividesNoChineseName(t *testing.T) {
 	t.Parallel()
 	wantContains(t, shownAt(t, 32, redisURL(t), "audit", chineseName), chineseName)

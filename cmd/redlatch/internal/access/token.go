@@ -11,6 +11,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // minTokenLength makes guessing a random token impractical. Failed attempts are not rate limited,
@@ -47,17 +48,18 @@ func SignedIn(r *http.Request) bool {
 type authenticator struct {
 	Options
 
-	next http.Handler
+	next      http.Handler
+	signedOut sync.Map // its keys are sessions
 }
 
 func (a *authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	signedIn := hasSession(r, a.Token)
+	session, signedIn := a.findSession(r)
 	switch {
 	case r.URL.Path == "/sign-in":
 		a.signIn(w, r)
 	case r.URL.Path == "/sign-out" && r.Method == http.MethodPost:
 		if signedIn {
-			endSession(w, r, a.Token)
+			a.endSession(w, r, session)
 		}
 		Redirect(w, "")
 	case signedIn:

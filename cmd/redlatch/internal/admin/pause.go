@@ -22,8 +22,10 @@ func (op *Operator) Pause(ctx context.Context, pattern string, d time.Duration, 
 	records := jobstate.Of(op.Locks)
 	if op.Via == ViaDashboard { // its users share one owner, so the earlier pause may be another's
 		rules, _ := records.Pauses(ctx) // Pause reports an outage, and replaces a damaged table
-		if slices.ContainsFunc(rules, func(p jobstate.Pause) bool { return p.Pattern == pattern && p.By == op.pauseOwner() && p.Left > d }) {
-			return AuditRecord{}, exit.Usagef("%s already has a longer pause from the dashboard; to shorten it, resume it first", view.PatternText(pattern))
+		if slices.ContainsFunc(rules, func(p jobstate.Pause) bool { return p.Pattern == pattern && p.By == op.pauseOwner() }) {
+			f := exit.Usagef("%s already has a pause from the dashboard; nothing was changed", view.PatternText(pattern))
+			f.Hint = "resume that pause first, or add your own with redlatch pause"
+			return AuditRecord{}, f
 		}
 	}
 	rule, err := records.Pause(ctx, pattern, d, op.pauseOwner(), reason)

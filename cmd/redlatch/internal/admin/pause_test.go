@@ -34,8 +34,8 @@ func TestDashboardShortensNoPause(t *testing.T) {
 		}{
 			{"the account that runs serve", cli, 8 * time.Hour, 8 * time.Hour, false},
 			{"a shorter pause in the dashboard", dashboard, time.Hour, 8 * time.Hour, false},
-			{"a longer pause in the dashboard", dashboard, 9 * time.Hour, 9 * time.Hour, false},
-			{"another user of the dashboard", dashboard, time.Minute, 9 * time.Hour, true},
+			{"another user's longer pause", dashboard, 9 * time.Hour, 8 * time.Hour, true},
+			{"another user's shorter pause", dashboard, time.Minute, 8 * time.Hour, true},
 		} {
 			if _, err := step.op.Pause(t.Context(), "a/", step.length, ""); (err != nil) != step.rejected {
 				t.Errorf("%s: Pause returned %v", step.name, err)
@@ -45,7 +45,7 @@ func TestDashboardShortensNoPause(t *testing.T) {
 		if r, err := dashboard.ResumeOf(t.Context(), "a/", "deploy"); err != nil || r.Outcome != NotPaused {
 			t.Errorf("ResumeOf an owner without a pause = %q, %v", r.Outcome, err)
 		}
-		wantLeft("after resuming for another owner", 9*time.Hour)
+		wantLeft("after resuming for another owner", 8*time.Hour)
 		if _, err := dashboard.Resume(t.Context(), "a/"); err != nil {
 			t.Fatal(err)
 		}

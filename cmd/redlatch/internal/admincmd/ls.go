@@ -59,7 +59,8 @@ redlatch ls --json | jq -r '.locks[].name'`,
 (*, ? and [a-z]). A lock is shown only if it matches every filter.
 
 The states are ` + strings.Join(inventory.States, ", ") + `. Marks and records
-of past once runs appear as sealed, and --limit omits them first. For a
+of past once runs appear as sealed, and --limit omits them first. On a
+terminal, they are only counted unless you pass PREFIX or --state. For a
 command run by redlatch, PID is the redlatch process. A narrow terminal
 shortens or omits some columns, and a pipe or a file receives long names
 shortened. -o wide shows everything in full. Active pauses follow the locks,
@@ -139,6 +140,16 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 		return exit.Usagef("--scan requires a Redis store")
 	}
 	began := time.Now()
+	folded := 0
+	if a.Screen().Terminal && o.foldsRecords() {
+		o.Discard = func(l inventory.Lock) bool {
+			isFolded := l.IsOnceRecord() && len(l.Queue.Waiters()) == 0
+			if isFolded {
+				folded++
+			}
+			return isFolded
+		}
+	}
 	found, err := list(a, ctx, locks, o.Options)
 	if err != nil {
 		return err
@@ -147,6 +158,7 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 	l := &lockList{
 		Result:  found,
 		store:   store,
+		folded:  folded,
 		pauses:  o.selectPauses(pauses),
 		effects: a.ReadEffects(ctx, jobstate.Of(locks), pauses, o.jobsShown(found.Locks, pauses)),
 	}
@@ -180,6 +192,7 @@ type lockList struct {
 	inventory.Result
 
 	store   string
+	folded  int             // the records of past runs that are only counted
 	pauses  jobstate.Pauses // those to list
 	effects map[string]jobstate.Effect
 }
@@ -220,8 +233,11 @@ func (l *lockList) printEmpty(a *app.App, o *lsOptions) {
 	}
 }
 
-// reportMissing reports the locks that --limit or an error has left out.
+// reportMissing reports the locks that --limit or an error has left out, and those that are folded.
 func (l *lockList) reportMissing(a *app.App) {
+	if l.folded > 0 {
+		a.Summaryf("not listed: %s (completed jobs, marks and cached values); use --state sealed or a prefix to see them", view.Count(l.folded, "record"))
+	}
 	if l.More {
 		a.Summaryf("the list is truncated; raise --limit to see more")
 	}
@@ -241,6 +257,12 @@ func list(a *app.App, ctx context.Context, locks *redlatch.Locker, o inventory.O
 		err = diagnose.NoResponse(inventory.StallTimeout)
 	}
 	return found, err
+}
+
+// foldsRecords reports whether a terminal gets one line for all records of past runs, which would
+// otherwise hide the locks.
+func (o *lsOptions) foldsRecords() bool {
+	return o.format == formatTable && o.Prefix == "" && len(o.States) == 0
 }
 
 // selectPauses returns the pauses to list. A pause matches no filter except the prefix, so that a

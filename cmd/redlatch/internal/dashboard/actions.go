@@ -119,6 +119,9 @@ func (f pauseForm) apply(ctx context.Context, actions Actions) error {
 	if err != nil || d <= 0 || !hasUnit {
 		return exit.Usagef("invalid duration %q: use a number and a unit, such as 30m, 2h or 1d", f.For)
 	}
+	if f.Reason == "" {
+		return exit.Usagef("a reason is required")
+	}
 	return actions.Pause(ctx, f.Pattern, d, f.Reason)
 }
 

@@ -91,14 +91,14 @@ func runTone(r snapshot.Run) tone {
 }
 
 // coverage counts the recorded jobs that a pause matches.
-type coverage struct{ Paused, Ignoring int }
+type coverage struct{ Paused, Ignoring, Leaders int }
 
 // Coverage exposes a mistyped pattern, and the jobs that its pause does not stop.
 func (p *page) Coverage(pattern string) (c coverage) {
 	pause := jobstate.Pause{Pattern: pattern}
 	for i := range p.Snapshot.Jobs {
 		switch j := &p.Snapshot.Jobs[i]; {
-		case !pause.Matches(j.Name):
+		case !pause.Matches(j.Name), p.HasLeader(j.Name):
 			continue
 		case j.IgnoredPause != nil:
 			c.Ignoring++
@@ -106,7 +106,18 @@ func (p *page) Coverage(pattern string) (c coverage) {
 			c.Paused++
 		}
 	}
+	for i := range p.Snapshot.Locks {
+		if l := &p.Snapshot.Locks[i]; l.Leader && pause.Matches(l.Name) {
+			c.Leaders++
+		}
+	}
 	return c
+}
+
+// HasLeader reports whether an election's leader holds the named lock. A pause does not stop it.
+func (p *page) HasLeader(name string) bool {
+	l := p.Snapshot.Lock(name)
+	return l != nil && l.Leader
 }
 
 // ObeyPausesHint returns the remedy for a job that ignores its pause.

@@ -104,7 +104,8 @@ type lockDetail struct {
 	Lock  *snapshot.Lock // nil if it is not in use
 	Queue *list[queueEntry]
 
-	Job        *snapshot.Job // the job of the same name, if any
+	Periods    []*snapshot.Lock // under which a once job of this name is running
+	Job        *snapshot.Job    // the job of the same name, if any
 	OnceRecord bool
 }
 
@@ -119,7 +120,8 @@ func showLock(p *page) {
 	if !ok {
 		return
 	}
-	lock := p.Snapshot.Lock(name)
+	periods := p.Snapshot.Periods[name]
+	lock := withWaitersOfPeriod(p.Snapshot.Lock(name), periods)
 	queue := &list[queueEntry]{query: p.query}
 	if lock != nil {
 		for i := range lock.Holders {
@@ -130,5 +132,18 @@ func showLock(p *page) {
 		}
 	}
 	_, onceRecord := p.Snapshot.OnceRecords[name]
-	p.show("lock.html", name, lockDetail{Name: name, Lock: lock, Queue: queue.paginate(), Job: p.Snapshot.Job(name), OnceRecord: onceRecord})
+	p.show("lock.html", name, lockDetail{Name: name, Lock: lock, Queue: queue.paginate(), Periods: periods, Job: p.Snapshot.Job(name), OnceRecord: onceRecord})
+}
+
+// withWaitersOfPeriod adds the hosts that wait for a scheduled run to the lock that the run holds. They
+// wait under the lock of its period. lock may be nil.
+func withWaitersOfPeriod(lock *snapshot.Lock, periods []*snapshot.Lock) *snapshot.Lock {
+	if lock == nil || !lock.Scheduled {
+		return lock
+	}
+	whole := *lock
+	for _, period := range periods {
+		whole.Waiters = slices.Concat(whole.Waiters, period.Waiters)
+	}
+	return &whole
 }

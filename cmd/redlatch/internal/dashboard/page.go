@@ -82,6 +82,9 @@ func (p *page) Notice() string {
 	case "break":
 		return "The lock was broken."
 	case "pause":
+		if len(p.Snapshot.Pauses) == 0 {
+			return "" // it has ended since
+		}
 		return "The pause was set. Runs in progress continue."
 	case "resume":
 		return "The pause was removed."

@@ -2,19 +2,21 @@ package demo
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/internal/jobstate"
-	"github.com/redlatch/redlatch/jobs"
 	"github.com/redlatch/redlatch/schedule"
 )
 
 const (
 	pastRuns = 30
 	day      = 24 * time.Hour
+
+	failureOutput = "connecting to db-1\nread 1200 rows\nerror: connection reset by peer\n"
 )
 
 type sampleJob struct {
@@ -67,7 +69,7 @@ func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
 		olderFailure := ago == len(j.name) // each job has one
 		if recentFailure || olderFailure {
 			run.Outcome, run.ExitCode, run.Duration = jobstate.Failed, 1, run.Duration/2
-			run.Output = "connecting to db-1\nread 1200 rows\nerror: connection reset by peer\n"
+			run.Output = failureOutput
 		}
 		if j.every == day {
 			if ago == 5 || ago == 6 { // its host was down
@@ -83,17 +85,36 @@ func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
 }
 
 func (s *Store) schedule(ctx context.Context, j sampleJob) error {
-	var result error
-	if j.failing {
-		result = errors.New("connection reset by peer")
-	}
 	for i := range j.hosts {
 		locks, err := s.newClient("cron", fmt.Sprint("batch-", i+1), j.command)
 		if err != nil {
 			return err
 		}
-		job := jobs.Job{Locker: locks, Name: j.name, Expect: j.expect}
-		s.repeat(ctx, j.every, func() error { return job.Do(ctx, redlatch.Options{}, work(j.takes, result)) })
+		s.repeat(ctx, j.every, func() error { return j.run(ctx, locks) })
 	}
 	return nil
+}
+
+// run runs the job once, and records it as the command would with --keep-output.
+func (j sampleJob) run(ctx context.Context, locks *redlatch.Locker) error {
+	run := jobrun.Run{
+		Job: j.name, Pausable: true, History: true, Expect: jobstate.Expectation{Every: j.expect},
+		Locker: locks, Records: jobstate.Of(locks), Warn: func(error) {},
+	}
+	held, err := run.Lock(ctx, true, func(ctx context.Context) (*redlatch.Held, error) {
+		return locks.Lock(ctx, j.name, redlatch.Options{})
+	})
+	if err == nil {
+		err = run.Admit(ctx, held)
+	}
+	if err != nil {
+		return err
+	}
+	working, cancel := held.ContextWith(ctx)
+	defer cancel()
+	elapsed.Pause(working, about(j.takes))
+	if j.failing {
+		return run.Finish(held, jobrun.Result{Outcome: jobstate.Failed, ExitCode: 1, Output: failureOutput})
+	}
+	return run.Finish(held, jobrun.Result{Outcome: jobstate.Succeeded})
 }

@@ -68,7 +68,7 @@ func (s *Store) startServices(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			s.repeat(ctx, time.Second, func() error { return locks.Do(ctx, service.name, service.options, work(service.hold, nil)) })
+			s.repeat(ctx, time.Second, func() error { return locks.Do(ctx, service.name, service.options, work(service.hold)) })
 		}
 	}
 	return nil
@@ -84,10 +84,10 @@ func (s *Store) repeat(ctx context.Context, delay time.Duration, f func() error)
 	})
 }
 
-// work returns a function that takes about d, unless it loses its lock, and returns result.
-func work(d time.Duration, result error) func(context.Context, *redlatch.Held) error {
+// work returns a function that takes about d, unless it loses its lock.
+func work(d time.Duration) func(context.Context, *redlatch.Held) error {
 	return func(ctx context.Context, _ *redlatch.Held) error {
 		elapsed.Pause(ctx, about(d))
-		return result
+		return nil
 	}
 }

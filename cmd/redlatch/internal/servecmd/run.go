@@ -28,6 +28,8 @@ type server struct {
 	store *app.Store
 	locks *redlatch.Locker
 	cache *snapshot.Cache
+
+	pausing sync.Mutex // lets the second of two operators see the pause of the first
 }
 
 func run(a *app.App, o *options) error {

@@ -44,6 +44,7 @@ func (r *reader) read(ctx context.Context) (*Snapshot, error) {
 	r.onceRecords = filter.found
 
 	s := &Snapshot{Locks: make([]Lock, len(list.Locks)), OnceRecords: filter.found, HasQueue: r.locks.Features().FIFO}
+	s.Periods = make(map[string][]*Lock)
 	s.MoreOnceRecords = filter.limit.Reached.Load()
 	unread, err := r.readRecords(ctx, s, list.Records)
 	// If the listing was partial too, only some of the servers are down.
@@ -58,6 +59,7 @@ func (r *reader) read(ctx context.Context) (*Snapshot, error) {
 			job.Long = job.Long || l.Long()
 		}
 		s.Locks[i] = l
+		s.addPeriod(found, &s.Locks[i])
 	}
 	s.Unread = r.describe(append(list.Unread, unread...))
 	s.At, s.Took = time.Now(), time.Since(start)

@@ -23,6 +23,9 @@ type Snapshot struct {
 	Pauses []Pause             // by pattern
 	Audit  []admin.AuditRecord // the latest events, newest first
 
+	// Periods has the locks named NAME@PERIOD under which a once job is running, by NAME.
+	Periods map[string][]*Lock
+
 	Retired []string // the monitored jobs that an operator removed within the last day
 
 	OnceRecords     map[string]time.Time // the names omitted from Locks, and when each must be reread
@@ -62,8 +65,9 @@ type Lock struct {
 	Waiters   []Claim // in queue order
 	Seal      string  // why the lock is blocked, if it is
 
-	Job    string // the recorded job that uses the lock, if any
-	Leader bool   // held by the leader of an election
+	Job       string // the recorded job that uses the lock, if any
+	Leader    bool   // held by the leader of an election
+	Scheduled bool   // held by a scheduled run, which also holds a period
 
 	// Age is the duration of the oldest hold. It excludes leaders and reservations, which are
 	// meant to last.
