@@ -106,17 +106,17 @@ func TestSuggestionOmitsURLThatMayContainASecret(t *testing.T) {
 	start(t, redisURL(t), "pause", "--store", "URL", "x", "--for", "1h").want(codeUsage)
 }
 
-func TestOnlyOperatorsAreWarnedOfAnOverriddenProfile(t *testing.T) {
+func TestOperatorsCannotUseAnOverriddenProfile(t *testing.T) {
 	t.Parallel()
 	used := "file:" + t.TempDir()
 	file := fileWith(t, fmt.Sprintf("store = %[1]q\n[profile.other]\nstore = %[1]q\n[profile.same]\nstore = %[2]q\n[profile.none]\n", "file:"+t.TempDir(), used))
 	for args, want := range map[string]int{
-		"other pause -q a --for 1h": 1, "other who x": 1, "other once --per day --status x": 1,
+		"other pause -q a --for 1h": codeConfig, "other who x": codeConfig, "other once --per day --status x": codeConfig,
 		"other run x true": 0, "other once --per day y true": 0, "same who x": 0, "none who x": 0, "other who x --store " + used: 0,
 	} {
-		p := startEnv(t, environ(urlVariable+"="+used, "REDLATCH_CONFIG="+file), strings.Fields("--profile "+args)...).want(0)
-		if got := strings.Count(p.err.String(), "REDLATCH_URL overrides"); got != want {
-			t.Errorf("--profile %s: %d warnings, want %d: %s", args, got, want, p.err.String())
+		p := startEnv(t, environ(urlVariable+"="+used, "REDLATCH_CONFIG="+file), strings.Fields("--profile "+args)...).want(want)
+		if want != 0 {
+			wantContains(t, p.err.String(), "has another store", "unset the variable")
 		}
 	}
 }

@@ -76,14 +76,15 @@ func TestHold(t *testing.T) {
 	})
 }
 
-func TestHoldReportsWhatItCannotBlock(t *testing.T) {
+func TestHoldRejectsWhatItCannotBlock(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	wantContains(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(0).err.String(), "not a pattern", suggestion(store, "pause", "weekly/", "--for", "2h"))
+	wantContains(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(codeUsage).err.String(), "not a pattern", suggestion(store, "pause", "weekly/", "--for", "2h"))
 	wantContains(t, start(t, store, "is-held", "nightly*").want(codeFree).err.String(), "not a pattern")
 	wantContains(t, start(t, store, "hold", "new", "--for", "2h").want(0).err.String(), "once --per")
 	start(t, store, "once", "--per", "day", "job", "true").want(0)
-	wantContains(t, start(t, store, "hold", "-q", "job", "--for", "2h").want(0).err.String(), "does NOT block")
+	wantContains(t, start(t, store, "hold", "-q", "job", "--for", "2h").want(codeUsage).err.String(), "would not block")
+	start(t, store, "is-held", "job").want(codeFree)
 }
 
 func TestBreakingReservationReportsNoOverlap(t *testing.T) {

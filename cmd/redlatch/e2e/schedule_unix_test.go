@@ -97,9 +97,7 @@ func TestReservationBlocksScheduledRun(t *testing.T) {
 	store := "file:" + t.TempDir()
 	env := environ(urlVariable + "=" + store)
 	nightlyOnce(t, env, firstNight, "x", "true").want(0)
-	if warning := start(t, store, "hold", "x", "--for", "1h").want(0).err.String(); strings.Contains(warning, "does NOT block") {
-		t.Errorf("hold prints %q", warning)
-	}
+	start(t, store, "hold", "x", "--for", "1h").want(0)
 	wantContains(t, nightlyOnce(t, env, secondNight, "-n", "-E", "75", "x", "true").want(codeHeld).err.String(), "was skipped")
 }
 
