@@ -60,7 +60,7 @@ func TestBackgroundProcessesCanBeStoppedInstead(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ config, args string }{
 		"run":           {"", "run --wait-background=false x"},
-		"once":          {"", "once --slot s --wait-background=false x"},
+		"once":          {"", "once --slot s --keep 1h --wait-background=false x"},
 		"flock":         {"", "flock --wait-background=false /no-such-file"},
 		"configuration": {"[defaults]\nwait_background = false", "flock /no-such-file"},
 		"elect":         {"", "elect --once x"},
@@ -78,7 +78,7 @@ func TestBackgroundProcessesCanBeStoppedInstead(t *testing.T) {
 func TestWaitForBackgroundProcessesNamesThem(t *testing.T) {
 	t.Parallel()
 	for args, wantsRemedy := range map[string]bool{
-		"run x": true, "run -q --chronic x": true, "once --slot s x": true, "flock /no-such-file": true, "run --wait-background x": false,
+		"run x": true, "run -q --chronic x": true, "once --slot s --keep 1h x": true, "flock /no-such-file": true, "run --wait-background x": false,
 	} {
 		t.Run(args, func(t *testing.T) {
 			t.Parallel()

@@ -30,7 +30,7 @@ func deployBilling(t *testing.T) billing {
 	b := billing{t, newCronHost(t), redisURL(t), fileWith(t, "")}
 	b.host.install("srv/billing.sh", contentsOf(t, billingScript))
 	b.host.install("srv/bill.sh", fmt.Sprintf("#!/bin/sh\n[ ! -e failing ] && echo \"$1\" >>%q\n", b.log))
-	b.step("2026-11-25 12:00", "--slot 2026-11 --keep 30d").want(0)
+	b.step("2026-11-25 12:00", "--slot 2026-11").want(0)
 	return b
 }
 

@@ -16,11 +16,11 @@ func runningOnce(t *testing.T, store string, args ...string) *proc {
 
 func TestRunningOnceJobIsNotReportedFree(t *testing.T) {
 	t.Parallel()
-	for _, period := range []string{"--per=day", "--slot=batch-7"} {
+	for _, period := range []string{"--per=day", "--slot=batch-7 --keep=1h"} {
 		t.Run(period, func(t *testing.T) {
 			t.Parallel()
 			eachQueue(t, func(t *testing.T, store string) {
-				runningOnce(t, store, period, "job")
+				runningOnce(t, store, strings.Fields(period+" job")...)
 				full := listedNames(t, store, 1)[0]
 				if doc := document(t, start(t, store, "is-held", "--json", "job").want(0).out.String()); doc["once_running"] != true {
 					t.Errorf("is-held --json = %v, want once_running", doc)

@@ -246,7 +246,7 @@ var scenarios = map[string]scenario{
 	"failure": {
 		act:     func(j *scenarioJob) { j.order("fail") },
 		printed: "started", status: statusFailed, history: "failed/failed", metrics: "deadline failed",
-		reason: "go:disk full|command:|python:OSError at job.py:10: disk full", // the command has its exit code
+		reason: `go:disk full|command:|python:OSError at job\.py:\d+: disk full`, // the command has its exit code
 	},
 	"crash": {
 		act: func(j *scenarioJob) {
@@ -267,7 +267,7 @@ var scenarios = map[string]scenario{
 	"interruption": {
 		act:     func(j *scenarioJob) { j.signal(syscall.SIGINT) },
 		printed: "started", status: statusFailed, history: "failed/interrupted", metrics: "deadline failed",
-		reason: "go:context canceled|command:interrupted by SIGINT|python:KeyboardInterrupt",
+		reason: `go:context canceled|command:interrupted by SIGINT|python:KeyboardInterrupt at job\.py:\d+`,
 	},
 	"pause": {
 		paused:  true,
