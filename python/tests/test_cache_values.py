@@ -58,6 +58,15 @@ def test_text_that_the_lock_store_would_change_is_rejected():
         asyncio.run(redlatch.fill_async("x", load, keep=LONG))
 
 
+def test_rendered_template_has_a_remedy():
+    from django.utils.safestring import SafeString
+
+    page = SafeString("<b>")  # str(page) is a SafeString too
+    with pytest.raises(TypeError, match=r"str\.__str__\(value\)"):
+        redlatch.fill("x", lambda: page, keep=LONG)
+    assert redlatch.fill("x", lambda: str.__str__(page), keep=LONG) == "<b>"
+
+
 def test_tuple_becomes_a_list():
     function = redlatch.cached("x", keep=LONG, cache=DictCache())(lambda: (1, {"a": (2,)}))
     assert function() == function() == [1, {"a": [2]}]
