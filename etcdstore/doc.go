@@ -20,6 +20,9 @@
 // that its successor has renewed. A claim that loses its lease after a leader change therefore keeps
 // its position for one more TTL, in which a live holder replaces the lease.
 //
+// If a process resumes a hold just as etcd acknowledges a keep-alive and revokes the lease, it learns
+// of the loss only when it is notified or renews.
+//
 // # Order
 //
 // Claims are ordered by ticket, and a waiter is granted when the claims ahead of it are deleted.
@@ -45,5 +48,6 @@
 // leader changes. A seal or a reservation is timed by its lease until then, and by the reader's
 // clock afterwards. A seal that protects a broken holder always lasts until its lease expires.
 // Locker.Reopen decides by the local clock whether that lease has expired, so call it on the host
-// that made the break.
+// that made the break. While the leader is unchanged, a wrong clock moves a seal's end by about a
+// second at most.
 package etcdstore
