@@ -19,7 +19,7 @@ from django.db import DatabaseError, IntegrityError, connection, connections, tr
 from django.db.transaction import TransactionManagementError, atomic
 
 import redlatch
-from redlatch import _deferral, lock
+from redlatch import _deferral, _transactions, lock
 from redlatch._agent import _process
 from redlatch.redis_py import adopt
 from support import LONG, command, is_held, lose
@@ -320,12 +320,16 @@ def test_kept_lock_that_cannot_be_shared_is_an_error(first, second):
             pass
 
 
-def test_requests_with_opposite_orders_get_an_error(form, name, monkeypatch):
-    if form.block is NATIVE["reader"]:
-        form = form._replace(block=lock)
+@pytest.fixture
+def short_limit(monkeypatch):
     monkeypatch.setattr(_deferral, "MAX_WAIT", 0.01)
     monkeypatch.setattr(_process, "PROBE_INTERVAL", 0.05)
     monkeypatch.setattr(_process, "MAX_PROBES", 1_000_000)
+
+
+def test_requests_with_opposite_orders_get_an_error(form, name, short_limit):
+    if form.block is NATIVE["reader"]:
+        form = form._replace(block=lock)
     together = threading.Barrier(2)
 
     def request(alias, first, second):
@@ -523,6 +527,50 @@ def test_job_fails_if_postgresql_turns_its_commit_into_a_rollback(postgresql):
         with pytest.raises(DatabaseError):
             execute("SELECT 1 / 0")
     assert ship(end_normally)
+
+
+def test_wait_for_a_lock_whose_holder_needs_the_callers_row_is_an_error(
+    form, name, postgresql, short_limit
+):
+    if form.block is NATIVE["reader"]:
+        form = form._replace(block=lock)
+    table = f'"{name}"'
+    execute(f"CREATE TABLE {table} AS SELECT 0 AS visits")
+    together = threading.Barrier(2)
+
+    def row_first():
+        with pytest.raises(form.error, match="has locked a row"), atomic():
+            execute(f"UPDATE {table} SET visits = visits + 10")
+            together.wait()
+            with form.block(name):
+                pass
+        connections.close_all()
+
+    with ThreadPoolExecutor(1) as pool, atomic():
+        with form.block(name):
+            execute("CREATE TEMPORARY TABLE parcels (id int)")
+        other = pool.submit(row_first)
+        together.wait()
+        execute(f"UPDATE {table} SET visits = visits + 1")
+        other.result()
+    assert execute(f"SELECT visits FROM {table}") == [(1,)]
+
+
+def test_transaction_that_blocks_nobody_waits_without_a_limit(postgresql, short_limit, monkeypatch):
+    checks = []
+    blocks_another = _transactions.blocks_another
+
+    def release_after_two_checks(connection):
+        checks.append(blocks_another(connection))
+        if len(checks) == 2:
+            release()
+        return checks[-1]
+
+    monkeypatch.setattr(_transactions, "blocks_another", release_after_two_checks)
+    with ThreadPoolExecutor(1) as pool:
+        release = pool.submit(redlatch.acquire, "orders").result().release
+    with atomic(), lock("orders"):
+        assert checks[:2] == [False, False]
 
 
 def test_double_click_ships_once_on_postgresql(form, name, postgresql):

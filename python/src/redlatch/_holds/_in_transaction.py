@@ -12,7 +12,6 @@ from .._agent._supervisor import Agent, Supervisor
 from .._claim import Claim
 from .._errors import AlreadyDone, LockHeld, LockLost
 from .._protocol import Message
-from .._system import _platform
 from . import _nesting
 from ._state import Hold
 
@@ -80,7 +79,7 @@ async def acquire(
     if not transactions or "candidate" in claim.fields:
         return await request(supervisor, transport, claim, None)
     deferrals = _deferral.pending(transactions)
-    on_probe = _limit_wait(deferrals, claim)
+    on_probe = _limit_wait(transactions, claim)
     if "cache" in claim.fields:
         return await request(supervisor, transport, claim, on_probe)
 
@@ -108,7 +107,7 @@ async def _find_kept(
     for deferral in reversed(deferrals):
         if not (isinstance(deferral, Deferral) and deferral.is_idle()):
             continue
-        if _nesting._holds_same_lock(deferral.hold, agent, claim):
+        if _nesting.holds_same_lock(deferral.hold, agent, claim):
             try:
                 await deferral.hold.check(transport)
             except LockLost:
@@ -118,21 +117,17 @@ async def _find_kept(
     return None
 
 
-def _limit_wait(deferrals: list[_deferral.Deferral], claim: Claim) -> OnProbe:
-    """Return a periodic check that ends a wait without a limit, if the caller keeps other locks."""
+def _limit_wait(transactions: list[_deferral.Transaction], claim: Claim) -> OnProbe:
+    """Return the check for a deadlock, unless the caller has limited the wait."""
+
+    def refusal(message: str) -> LockHeld:
+        error = LockHeld(message)
+        error.name = claim.name
+        return error
+
     wait_ms = claim.fields.get("wait_ms", _protocol.FOREVER)
     has_limit = wait_ms != _protocol.FOREVER or "max_attempts" in claim.fields
-    if has_limit or not deferrals:
-        return None
-    deadline = _platform.now() + _deferral.MAX_WAIT
-
-    def check() -> None:
-        if _platform.now() >= deadline:
-            error = LockHeld(_deferral.explain_timeout(deferrals, claim.name))
-            error.name = claim.name
-            raise error
-
-    return check
+    return None if has_limit else _deferral.limit_wait(transactions, claim.name, refusal)
 
 
 def _can_share(hold: Hold, claim: Claim) -> bool:
