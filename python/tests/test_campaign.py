@@ -279,13 +279,13 @@ def test_cancellations_end_with_the_block(agent):
     ("is_handled", "pauses"), [(True, [0.05] * 7), (False, [0.05, 0.1, 0.2, 0.4, 0.8, 1, 1])]
 )
 def test_signals_slow_down_only_while_they_are_not_handled(agent, is_handled, pauses, monkeypatch):
-    times = []
+    times, block = [], sys._getframe()
 
     def send(handler, interrupter):
         times.append(agent.elapsed)
         if is_handled:
             with contextlib.suppress(_interrupt.Interrupted):
-                interrupter.on_signal(sys._getframe())
+                interrupter.on_signal(block)
         interrupter.finished = len(times) == 8
 
     monkeypatch.setattr(_interrupt._Handler, "send", send)

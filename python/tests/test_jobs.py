@@ -3,6 +3,7 @@
 import asyncio
 import json
 import pickle
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -183,11 +184,11 @@ def test_history_records_why_a_job_failed() -> None:
         ("c", UnprintableError(), "failed", "UnprintableError"),
         ("d", asyncio.CancelledError(), "interrupted", "CancelledError"),
     ]:
-        with pytest.raises(type(error)), redlatch.lock(name, history=True):
+        with pytest.raises(type(error)), redlatch.lock(name, history=True, keep_error=True):
             raise error
         (run,) = json.loads(command("history", name, "--json"))["jobs"][0]["runs"]
         assert run["outcome"] == outcome
-        assert run["reason"].startswith(reason)
+        assert re.sub(r" at test_jobs\.py:\d+", "", run["reason"]).startswith(reason)
 
 
 def test_lock_declares_a_schedule() -> None:

@@ -218,8 +218,12 @@ def keep_failed():
 
 def windows_where(condition):
     """Describe for which kinds of window a condition of the job's block holds."""
-    windows = {"per": "day", "every": LONG, "slot": "a", "schedule": NIGHTLY}
-    jobs = {kind: redlatch.once(f"x/{kind}", **{kind: value}) for kind, value in windows.items()}
+    jobs = {
+        "per": redlatch.once("x/per", per="day"),
+        "every": redlatch.once("x/every", every=LONG),
+        "slot": redlatch.once("x/slot", slot="a", keep=LONG),
+        "schedule": redlatch.once("x/schedule", schedule=NIGHTLY),
+    }
     return "`True` only with " + ", ".join(f"`{kind}`" for kind in jobs if condition(jobs[kind]))
 
 

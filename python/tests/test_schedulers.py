@@ -85,9 +85,6 @@ def test_scheduled_recipe_fails_with_an_inner_job_that_is_done(file):
     reference = pages.example("docs/python/README.md", "first alert")
     reference = reference.partition('with redlatch.once("import"')[0]
     reference = reference.replace('"report.pdf"', "shop.send_report()")
-    page = (REPOSITORY / "docs/python/README.md").read_text(encoding="utf-8")
-    [check] = re.findall(r"`(if done\.name .*?)`", page)
-    reference = reference.replace("as done:\n", f"as done:\n    {check}\n")
     recipes.write("reference.py", f"import shop\n{reference}")
     recipes.append("shop.py", INNER_JOB)
     with redlatch.once("welcome", every=3600):

@@ -8,9 +8,7 @@ import textwrap
 from pathlib import Path
 from typing import Any
 
-import celery
 import pytest
-import redis
 
 import recipes
 import redlatch
@@ -54,6 +52,8 @@ def start_holder(start: Start, source: str, **options: Any) -> Child:
 
 
 if sys.platform == "linux":
+    import celery
+    import redis
 
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
     def test_subprocesses_end_before_the_release(start: Start, number: int) -> None:

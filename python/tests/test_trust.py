@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import re
 import weakref
 
 import pytest
@@ -348,7 +349,8 @@ def test_guard_that_finds_a_loss_records_it(agent):
 
 def test_lost_run_is_released_as_a_failure(agent):
     agent.reply("check", error("lost"))
-    with pytest.raises(redlatch.LockLost), redlatch.once("x", slot="1", keep=3600) as run:
+    job = redlatch.once("x", slot="1", keep=3600, on_lost="warn")
+    with pytest.raises(redlatch.LockLost), job as run:
         run.result = "done"
         agent.run_threads()
     assert agent.sent("release", "failed") == [True]
@@ -406,11 +408,12 @@ def test_unconfirmed_run_warns_if_it_should_count(agent, caplog, fails, keep_fai
     [(ValueError, False), (SystemExit, False), (KeyboardInterrupt, True)],
 )
 def test_release_reports_why_a_block_failed(agent, exception, interrupted):
-    with pytest.raises(exception), redlatch.once("x", slot="1", keep=3600):
+    with pytest.raises(exception), redlatch.once("x", every=3600, keep_error=True):
         raise exception("a" * 501)
     assert agent.sent("release", "failed") == [True]
     assert agent.sent("release", "interrupted") == [interrupted]
-    assert agent.sent("release", "reason") == [f"{exception.__name__}: {'a' * 500}"]
+    [reason] = agent.sent("release", "reason")
+    assert re.fullmatch(rf"{exception.__name__} at test_trust\.py:\d+: a{{500}}", reason)
 
 
 def test_ended_holds_leave_no_entries(agent):

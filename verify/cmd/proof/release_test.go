@@ -214,7 +214,7 @@ func TestReleaseHasEachPartOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := names(release)
-	for _, name := range append(names(slices.Concat(regular, prerelease)), "ci/readme", "windows", "platforms", "rehearsal", "race", "mutants", "pytest/name_corpus") {
+	for _, name := range append(names(slices.Concat(regular, prerelease)), "ci/readme", "windows", "platforms", "rehearsal", "race", "mutants", "pytest/breaking") {
 		isOptional := strings.HasPrefix(name, "torture/") || name == "tests/bench"
 		if !slices.Contains(all, name) && !isOptional {
 			t.Errorf("a release does not require %s", name)

@@ -39,7 +39,7 @@ them. The file is optional.
 Precedence, from highest to lowest: flags, the environment, matching [locks]
 tables, the profile, the --config file, the user's file, the system's file,
 ttl= in the store's URL. The keys expect and expect_at record runs even if
-history is false. A file (up to 1 MiB):
+history is false. A file (up to 64 KiB):
 
   store     = "redis://redis-1:6379/0?password_file=/etc/redlatch/pw"
   namespace = "prod"             # prefix every lock name with prod/

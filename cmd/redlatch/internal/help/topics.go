@@ -57,8 +57,8 @@ variable NAME. There is no default store.
 
 A command that redlatch suggests names the store, without its password. Commands
 for operators, such as who and resume, take the password from REDLATCH_URL or
-the configuration if that has the same URL. They also warn if REDLATCH_URL
-overrides the store of --profile.
+the configuration if that has the same URL. They reject a --profile whose store
+REDLATCH_URL overrides.
 
 Parameters follow a ? and are separated by &. For every server:
 
