@@ -8,7 +8,9 @@ import textwrap
 from pathlib import Path
 from typing import Any
 
+import celery
 import pytest
+import redis
 
 import recipes
 import redlatch
@@ -52,8 +54,6 @@ def start_holder(start: Start, source: str, **options: Any) -> Child:
 
 
 if sys.platform == "linux":
-    import celery
-    import redis
 
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
     def test_subprocesses_end_before_the_release(start: Start, number: int) -> None:

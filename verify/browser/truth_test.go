@@ -79,7 +79,7 @@ func TestOutdatedFormSaysThatNothingChanged(t *testing.T) {
 func TestLockOfARunningJobShowsItsPeriodAndWaiters(t *testing.T) {
 	s := newStore(t)
 	for range 3 {
-		s.start("once", "--schedule=0 0 1 1 *", "--tz=UTC", "cron/sync", "--", "sleep", "600")
+		s.start("once", "--schedule=@monthly", "--tz=UTC", "cron/sync", "--", "sleep", "600")
 	}
 	s.start("once", "--slot=7", "--keep=1h", "import", "--", "sleep", "600")
 	b, base := signedIn(t, s, "lock?name=cron/sync")
