@@ -51,6 +51,24 @@ async def terminate_loop():
 async def exit_from_task():
     sys.exit(0)
 
+async def terminate_from_task():
+    loop = asyncio.get_running_loop()
+    loop.add_signal_handler(signal.SIGTERM, lambda: loop.create_task(exit_from_task()))
+    signal.raise_signal(signal.SIGTERM)
+    await asyncio.Event().wait()
+
+def exit_after(function, *arguments):
+    try:
+        function(*arguments)
+    except BaseException:
+        sys.exit(0)
+
+def fail(*_):
+    raise OSError
+
+def interrupt():
+    raise KeyboardInterrupt
+
 with redlatch.once("job", every=LONG):
     {work}
 """
@@ -66,11 +84,36 @@ with redlatch.once("job", every=LONG):
         ("terminate(without_arguments)", False),
         ("terminate(functools.partial(Worker().stop, 'deployment'))", False),
         ("asyncio.run(terminate_loop())", False),
+        ("asyncio.run(terminate_from_task())", False),
+        ("exit_after(fail)", True),
+        ("exit_after(sys.exit)", True),
+        ("exit_after(interrupt)", False),
+        ("exit_after(terminate, fail)", False),
+        ("exit_after(terminate, without_arguments)", False),
     ],
 )
 def test_exit_of_a_signal_handler_is_no_success(start, work, succeeds):
     start(PROGRAM.format(work=work), stderr=subprocess.DEVNULL).finish()
     assert has_succeeded() == succeeds
+
+
+FORKS = """
+import os
+
+with redlatch.once("job", every=LONG):
+    if os.fork() == 0:
+        sys.exit(0)
+    os.wait()
+"""
+
+
+@pytest.mark.unix
+def test_forked_child_exits_without_a_warning(start, tmp_path):
+    log = tmp_path / "stderr"
+    with log.open("w") as stderr:
+        start(FORKS, stderr=stderr).finish()
+    assert "belongs to the parent" not in log.read_text()
+    assert has_succeeded()
 
 
 @pytest.mark.parametrize("keep_error", [None, True])

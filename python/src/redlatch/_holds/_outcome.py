@@ -29,11 +29,44 @@ def failure(error: BaseException, keeps_text: bool) -> Message:
 
 
 def is_successful_exit(error: BaseException | None) -> bool:
-    """Report whether the work itself exited with 0. A signal handler's exit interrupts the work."""
+    """Report whether the work itself exited with 0. A signal handler's exit interrupts the work.
+
+    An exit is no success either if it handles an interruption, such as KeyboardInterrupt.
+    """
     if not isinstance(error, SystemExit) or error.code not in (None, 0):
         return False
+    seen = set()  # a program can link exceptions in a cycle
+    while error is not None and id(error) not in seen:
+        if _comes_from_outside(error):
+            return False
+        seen.add(id(error))
+        error = error.__context__
+    return True
+
+
+def _comes_from_outside(error: BaseException) -> bool:
+    """Report whether an exception was raised by something other than the work."""
+    if not isinstance(error, (Exception, SystemExit)):
+        return True
     frames = [frame for frame, _ in _frames(error)]
-    return not any(map(_is_interruption, frames, [*frames[1:], None]))
+    if any(_abandons_task(frame, error) for frame in frames):
+        return True
+    return any(map(_is_interruption, frames, [*frames[1:], None]))
+
+
+def _abandons_task(frame: FrameType, error: BaseException) -> bool:
+    """Report whether a frame of asyncio runs a task that did not raise the error.
+
+    A signal handler of an event loop often starts another task, which exits.
+    """
+    if _package(frame) != "asyncio" or frame.f_code.co_name not in ("run", "run_until_complete"):
+        return False
+    import asyncio
+
+    for task in frame.f_locals.values():
+        if isinstance(task, asyncio.Task):
+            return not task.done() or task.cancelled() or task.exception() is not error
+    return False
 
 
 def _is_interruption(caller: FrameType, frame: FrameType | None) -> bool:
