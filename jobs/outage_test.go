@@ -154,3 +154,20 @@ func TestTextOfAnErrorIsRecordedOnlyOnRequest(t *testing.T) {
 		})
 	}
 }
+
+type failingService struct{}
+
+func (failingService) report(context.Context, *redlatch.Held) (string, error) {
+	return "", &fs.PathError{}
+}
+
+// A method value has no source line of its own.
+func TestFailureOfAMethodIsRecordedWithItsName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		job := newJob(t, memstore.New())
+		_, _ = job.Once(t.Context(), once.Slot("a", time.Hour), once.Options{}, failingService{}.report)
+		if got, want := latestRun(t, job).Reason, "*fs.PathError in jobs_test.failingService.report"; got != want {
+			t.Errorf("%q is recorded, want %q", got, want)
+		}
+	})
+}
