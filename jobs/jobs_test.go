@@ -325,7 +325,7 @@ func TestFailureRecordsItsReason(t *testing.T) {
 			redlatch.ErrLost.Error(): func(context.Context, *redlatch.Held) error { return redlatch.ErrLost },
 		} {
 			job := newJob(t, memstore.New())
-		job.KeepError = true
+			job.KeepError = true
 			func() {
 				defer func() { _ = recover() }()
 				_ = run(job, fn)
