@@ -32,15 +32,20 @@ type Parent struct {
 // NewParent marks the process. That replaces an inherited mark, so the process no longer counts as a
 // subprocess of its own parent. If the process cannot be marked, no subprocesses are found.
 func NewParent(pid int) *Parent {
-	var limit unix.Rlimit
 	found, ok := stat(pid)
-	if !ok || !hasOwnProc() || unix.Prlimit(pid, unix.RLIMIT_RSS, nil, &limit) != nil {
+	if !ok || !hasOwnProc() || !isLimitUnused(pid) {
 		return &Parent{}
 	}
-	hasRealLimit := limit.Max != unix.RLIM_INFINITY || Mark(limit.Cur).owner() == 0
-	p := &Parent{process: found, canMark: !hasRealLimit}
+	p := &Parent{process: found, canMark: true}
 	p.Mark()
 	return p
+}
+
+// isLimitUnused reports whether the process's RLIMIT_RSS is unlimited or holds a mark.
+func isLimitUnused(pid int) bool {
+	var limit unix.Rlimit
+	err := unix.Prlimit(pid, unix.RLIMIT_RSS, nil, &limit)
+	return err == nil && limit.Max == unix.RLIM_INFINITY && Mark(limit.Cur).owner() != 0
 }
 
 // Mark returns a new mark. The subprocesses that begin afterward have this mark or a greater one.
@@ -49,6 +54,9 @@ func (p *Parent) Mark() Mark {
 		return 0
 	}
 	mark := p.currentMark()
+	if !isLimitUnused(p.process.pid) {
+		return mark // new subprocesses inherit the program's own limit, and are not stopped
+	}
 	// Another goroutine or agent may store a later mark first. That one must be restored.
 	for latest := mark; ; {
 		var previous unix.Rlimit

@@ -76,6 +76,22 @@ func TestMarkKeepsARealLimit(t *testing.T) {
 	}
 }
 
+func TestMarkKeepsARealLimitThatIsSetLater(t *testing.T) {
+	const gibibyte = 1 << 30
+	for _, limit := range []unix.Rlimit{{Cur: gibibyte, Max: unix.RLIM_INFINITY}, {Cur: gibibyte, Max: gibibyte}} {
+		pid := startSleeper(t, unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
+		p := NewParent(pid)
+		if err := unix.Prlimit(pid, unix.RLIMIT_RSS, &limit, nil); err != nil {
+			t.Fatal(err)
+		}
+		p.Mark()
+		var got unix.Rlimit
+		if err := unix.Prlimit(pid, unix.RLIMIT_RSS, nil, &got); err != nil || got != limit {
+			t.Errorf("limit = %+v, %v; want %+v", got, err, limit)
+		}
+	}
+}
+
 // A process can have several agents.
 func TestMarkKeepsALaterMark(t *testing.T) {
 	pid := startSleeper(t, unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
