@@ -147,6 +147,26 @@ def test_program_exits_quietly_while_a_lost_block_is_suspended(start):
     assert start(source, stderr=subprocess.STDOUT).finish() == []
 
 
+def test_python_without_ctypes_refuses_only_a_block_that_it_cannot_interrupt():
+    source = """if True:
+        import sys
+        sys.modules["_ctypes"] = None
+        import redlatch
+        with redlatch.lock("x", on_lost="warn"):
+            print("warn")
+        try:
+            with redlatch.lock("x"):
+                print("interrupt")
+        except redlatch.LockError as error:
+            print(error)
+    """
+    warning, default = subprocess.check_output(
+        [sys.executable, "-c", source], text=True
+    ).splitlines()
+    assert warning == "warn"
+    assert default == "interrupt" if sys.version_info >= (3, 12) else 'on_lost="kill"' in default
+
+
 def test_interrupt_stays_in_its_block():
     assert subprocess.call([sys.executable, PROGRAM]) == 0
 
