@@ -34,6 +34,10 @@ def in_gather(function):
     return asyncio.gather(asyncio.to_thread(function))
 
 
+def in_wait_for(function):
+    return asyncio.wait_for(asyncio.to_thread(function), LONG)
+
+
 class Work:
     """A function for a thread, which cancels a task and returns only when the test lets it."""
 
@@ -70,6 +74,7 @@ def run(main, work):
     "in_thread",
     [
         asyncio.to_thread,
+        in_wait_for,
         # Before Python 3.11, gather drops the traceback of its task's cancellation.
         *([in_gather] if sys.version_info >= (3, 11) else []),
         pytest.param(in_asgiref, marks=pytest.mark.unix),
@@ -81,6 +86,21 @@ def test_canceled_task_releases_when_its_thread_returns(in_thread, work, caplog)
     @redlatch.lock("x", ttl=LONG)
     async def pay():
         await in_thread(work)
+
+    async def main():
+        await work.cancel(pay())
+        with pytest.raises(redlatch.LockHeld):
+            await redlatch.acquire_async("x", wait=0.05)
+
+    run(main, work)
+    assert_released("x")
+    assert not caplog.text
+
+
+def test_synchronous_block_in_a_canceled_task_releases_when_its_thread_returns(work, caplog):
+    async def pay():
+        with redlatch.lock("x", ttl=LONG):
+            await asyncio.to_thread(work)
 
     async def main():
         await work.cancel(pay())
