@@ -1,14 +1,12 @@
 """A job that fails with the AlreadyDone of a job that it calls."""
 
 import asyncio
-import logging
-import subprocess
 from contextlib import suppress
 
 import pytest
 
 import redlatch
-from support import LONG, is_held
+from support import LONG
 
 
 def welcome():
