@@ -26,13 +26,11 @@ var (
 func nightly(ctx context.Context, locks *redlatch.Locker) (string, error) {
 	window := once.Scheduled(schedule.MustParse("0 2 * * *", "UTC"))
 	job := jobs.Job{Locker: locks, Name: "nightly/report"}
-	started := false // if it is true, an ErrDone comes from a job that writeReport calls
 	rows, err := job.Once(ctx, window, once.Options{Wait: true},
 		func(ctx context.Context, held *redlatch.Held) (string, error) {
-			started = true
 			return writeReport(ctx) // the returned text is kept for later callers
 		})
-	if errors.Is(err, once.ErrDone) && !started {
+	if errors.Is(err, once.ErrDone) {
 		log.Print(err) // "nightly/report@2026-11-30T02:00Z" was done by web-2 at 2026-11-30T02:00:41Z (took 38s); the record expires in …
 		return rows, nil
 	}
