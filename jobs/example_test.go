@@ -45,12 +45,10 @@ func ExampleJob_Once() {
 
 	job := jobs.Job{Locker: locks, Name: "nightly/report", Expect: 25 * time.Hour}
 	for range 2 {
-		started := false // if it is true, an ErrDone comes from a job that the work calls
 		file, err := job.Once(ctx, once.Every(20*time.Hour), once.Options{}, func(context.Context, *redlatch.Held) (string, error) {
-			started = true
 			return "report.pdf", nil
 		})
-		fmt.Println(file, "already done:", errors.Is(err, once.ErrDone) && !started)
+		fmt.Println(file, "already done:", errors.Is(err, once.ErrDone))
 	}
 	// Output:
 	// report.pdf already done: false

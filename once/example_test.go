@@ -21,14 +21,12 @@ func ExampleDo() {
 	}
 	defer func() { _ = locks.Close(ctx) }()
 	for range 3 { // hosts
-		started := false // if it is true, an ErrDone comes from a job that the work calls
 		rows, err := once.Do(ctx, locks, "nightly/report", once.Per(once.Day, time.UTC), once.Options{},
 			func(ctx context.Context, held *redlatch.Held) (string, error) {
-				started = true
 				return "1234 rows", nil // ctx ends with the lock
 			})
 		switch {
-		case errors.Is(err, once.ErrDone) && !started:
+		case errors.Is(err, once.ErrDone):
 			fmt.Println("already done:", rows)
 		case errors.Is(err, redlatch.ErrHeld):
 			fmt.Println("running elsewhere")

@@ -33,9 +33,8 @@ def send_report():
     try:
         with redlatch.once("report", schedule="0 2 * * *", tz="UTC", wait=3600):
             shop.send_report()
-    except redlatch.AlreadyDone as done:
-        if done.name != "report":
-            raise
+    except redlatch.AlreadyDone:
+        pass
     except (redlatch.LockHeld, redlatch.Paused) as reason:
         logging.warning("report skipped: %s", reason)
 
