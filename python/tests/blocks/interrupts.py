@@ -10,6 +10,7 @@ import itertools
 import logging
 import os
 import queue
+import subprocess
 import sys
 import threading
 import time
@@ -119,6 +120,34 @@ def empty_loop():
 
 
 @case
+def acquire_in_a_condition():
+    """Popen.wait does this. On the main thread, a signal can arrive just as acquire succeeds."""
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(lose_during_acquire).result()
+
+
+def lose_during_acquire():
+    def lose_and_release():
+        lose(held)
+        work_while_watched(is_over.is_set)
+        mutex.release()
+
+    mutex, is_over = threading.Lock(), threading.Event()
+    mutex.acquire()
+    timer = threading.Timer(0.001, lose_and_release)
+    with raises_lost(), lock() as held:
+        timer.start()
+        if mutex.acquire():
+            try:
+                work()
+            finally:
+                mutex.release()
+    is_over.set()
+    timer.join()
+    assert not mutex.locked()
+
+
+@case
 def inner_statements_are_completed():
     def step():
         with mutex:
@@ -216,6 +245,58 @@ def cleanup_after_a_check():
             lose(held)
             clean_up(steps)
     assert steps
+
+
+@contextlib.contextmanager
+def subprocess_arguments(when_started):
+    """Yield the arguments for a subprocess that runs until its input is closed."""
+
+    def wait_for_start():
+        started.read(1)
+        when_started(feed)
+
+    (stdin, feed), (started, stderr) = pipe(), pipe()
+    source = "import os; os.write(2, b'x'); os.read(0, 1)"
+    thread = threading.Thread(target=wait_for_start)
+    with stdin, feed, started, stderr:
+        thread.start()
+        yield {"args": [sys.executable, "-S", "-c", source], "stdin": stdin, "stderr": stderr}
+        thread.join()
+
+
+def pipe():
+    reader, writer = os.pipe()
+    return open(reader, "rb", buffering=0), open(writer, "wb", buffering=0)
+
+
+def subprocess_is_killed(call):
+    with subprocess_arguments(lambda _: lose(held)) as arguments, raises_lost(), lock() as held:
+        call(**arguments)
+        raise AssertionError("the block continued")
+
+
+if getattr(sys, "_is_gil_enabled", lambda: True)():
+
+    @case
+    def subprocesses():
+        for call in subprocess.run, subprocess.check_call, subprocess.check_output:
+            subprocess_is_killed(call)
+
+
+@case
+def subprocess_that_cleans_up_after_a_check():
+    def lose_during_cleanup(feed):
+        lose(held)
+        clean_up([])
+        feed.close()
+
+    with subprocess_arguments(lose_during_cleanup) as arguments, raises_lost(), lock() as held:
+        try:
+            held._hold.record_loss(redlatch.LockLost("lost"))
+            held.check()
+        finally:
+            status = subprocess.call(**arguments)
+    assert status == 0
 
 
 @case
