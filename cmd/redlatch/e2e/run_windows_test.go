@@ -99,7 +99,7 @@ func wantOutput(p *proc, want string) {
 
 func TestFirstCommandOfTheReadme(t *testing.T) {
 	t.Parallel()
-	wantOutput(startEnv(t, environ("LOCALAPPDATA="+t.TempDir()), "run", "hello", "--", "echo", "hi"), "hi")
+	wantOutput(startEnv(t, environ("LOCALAPPDATA="+t.TempDir()), "run", "--store", "file:", "hello", "--", "echo", "hi"), "hi")
 }
 
 func TestBuiltinArgumentsStayText(t *testing.T) {
