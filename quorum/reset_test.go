@@ -110,7 +110,7 @@ func TestFailureIsRecordedWithAServerDown(t *testing.T) {
 		setState(nodes[0], refuses)
 		l := locker(t, nodes)
 		for _, cause := range []string{"first", "second"} {
-			_, _ = once.Do(t.Context(), l, "n", window, once.Options{}, func(context.Context, *redlatch.Held) (string, error) {
+			_, _ = once.Do(t.Context(), l, "n", window, once.Options{KeepError: true}, func(context.Context, *redlatch.Held) (string, error) {
 				return "", errors.New(cause)
 			})
 			if s, err := once.Look(t.Context(), l, "n", window, time.Now()); err != nil || s.Failure == nil || s.Failure.Value != cause {

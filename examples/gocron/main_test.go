@@ -139,7 +139,7 @@ func TestInnerErrDoneIsLoggedAsFailure(t *testing.T) {
 			return "", &once.DoneError{Name: "welcome"}
 		})()
 	})
-	if want := `report: "welcome" was done`; !strings.Contains(out.String(), want) {
+	if want := `report: job "report" failed because a job that it calls is done`; !strings.Contains(out.String(), want) {
 		t.Errorf("output = %q, want %q", &out, want)
 	}
 }
