@@ -58,6 +58,7 @@ def test_text_that_the_lock_store_would_change_is_rejected():
         asyncio.run(redlatch.fill_async("x", load, keep=LONG))
 
 
+@pytest.mark.unix  # the tests lack Django on Windows
 def test_rendered_template_has_a_remedy():
     from django.utils.safestring import SafeString
 
