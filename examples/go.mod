@@ -6,7 +6,7 @@ require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/jonboulle/clockwork v0.5.0
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redlatch/redlatch v0.0.0
 	github.com/redlatch/redlatch/lockotel v0.0.0
 	github.com/redlatch/redlatch/lockprom v0.0.0

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -274,10 +273,7 @@ func TestPlainModeDoesNotPanicWithStreamingCredentials(t *testing.T) {
 	server := servertest.Redis(t, servertest.RedisConfig{Password: "secret"})
 	p, err := NewPlain(clientOf(t, &redis.Options{Addr: server.Addr(), StreamingCredentialsProvider: fixedCredentials("secret")}), Options{})
 	if err != nil {
-		if !strings.Contains(err.Error(), "go-redis 9.24.1") {
-			t.Errorf("the error does not name the required version: %v", err)
-		}
-		return
+		t.Fatal(err)
 	}
 	defer p.Close()
 	acquire(t, p.plainStore, "n")

@@ -1,9 +1,13 @@
 package redisstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
@@ -40,4 +44,35 @@ func (s *Store) retryMigration(ctx context.Context, began lease.Instant, err err
 		return false
 	}
 	return elapsed.Pause(ctx, migrationPause)
+}
+
+// forEachSlotOwner calls f concurrently for each master that owns a slot. ForEachMaster also visits
+// masters without slots, such as a dead one whose replica has taken over.
+func forEachSlotOwner(ctx context.Context, cluster *redis.ClusterClient, f func(master *redis.Client) error) error {
+	return cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+		var failure error // the owner of a slot has failed, and it may be this master
+		for slot := range uint16(slots) {
+			owner, err := cluster.MasterForKey(ctx, slotTag(slot))
+			if owner == master {
+				return f(master)
+			}
+			failure = cmp.Or(failure, err)
+		}
+		return failure
+	})
+}
+
+// masterForKey is like MasterForKey, but loads the slot map again if it is empty. go-redis takes the
+// map from a random address, even if that node has left the cluster.
+func masterForKey(ctx context.Context, cluster *redis.ClusterClient, key string) (*redis.Client, error) {
+	const maxReloads = 30
+	for reloads := 0; ; reloads++ {
+		master, err := cluster.MasterForKey(ctx, key)
+		mapIsEmpty := err != nil && strings.Contains(err.Error(), "cluster has no nodes") // the error is not exported
+		if !mapIsEmpty || reloads == maxReloads {
+			return master, err
+		}
+		// Unlike ReloadState, this waits for the new map. The next lookup reports a failure.
+		_ = cluster.ForEachMaster(ctx, func(context.Context, *redis.Client) error { return nil })
+	}
 }

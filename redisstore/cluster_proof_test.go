@@ -87,6 +87,21 @@ func TestClusterNotifiesWaitersAfterFailover(t *testing.T) {
 	checkHandoff(t, cluster, a, b, "n", "after its master has died")
 }
 
+func TestScanSkipsReplacedClusterMaster(t *testing.T) {
+	t.Parallel()
+	cluster := servertest.Cluster(t, servertest.ClusterConfig{})
+	acquire(t, clusterStore(t, cluster, Options{}), "n")
+	cluster.Settled()
+	cluster.Master("lock:n").Kill()
+	eventually(t, "another master", func() bool { return cluster.Has("lock:n") })
+
+	s := clusterStore(t, cluster, Options{})
+	eventually(t, "a complete scan", func() bool {
+		found, err := s.scan(t.Context(), "", nil)
+		return err == nil && slices.Equal(found, []string{"n"})
+	})
+}
+
 // go-redis may query the hung master for the slot map, even repeatedly.
 func TestNamesWithHungClusterMaster(t *testing.T) {
 	t.Parallel()
@@ -105,7 +120,7 @@ func TestNamesWithHungClusterMaster(t *testing.T) {
 	listed(t, s, left)
 }
 
-// Since version 9.24, go-redis does not dial a master that the cluster has marked as failed.
+// go-redis does not dial a master that the cluster has marked as failed.
 func TestFailedClusterMasterIsAnOutage(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1})

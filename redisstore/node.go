@@ -89,7 +89,7 @@ func (s *Store) queryNode(ctx context.Context, client interface{ Pipeline() redi
 // keepMark updates the mark in the background, for the server's next run.
 func (s *Store) keepMark(run string) {
 	client := s.kind.Single
-	if client == nil || !protocol.CanWatch(client) || !s.durability.markDue(run) {
+	if client == nil || !s.durability.markDue(run) {
 		return
 	}
 	s.spawn(func() {

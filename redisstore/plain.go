@@ -58,10 +58,6 @@ func NewPlain(client redis.UniversalClient, o Options) (*Plain, error) {
 	if err != nil {
 		return nil, err
 	}
-	singleCanWatch := s.kind.Single == nil || protocol.CanWatch(s.kind.Single)
-	if !protocol.CanWatch(s.client) || !singleCanWatch {
-		return nil, errors.New("plain mode with a StreamingCredentialsProvider requires go-redis 9.24.1 or later")
-	}
 	s.operations, s.plain, s.reserve.plain = protocol.WithTransactions(s.client), true, true
 	return &Plain{s}, nil
 }

@@ -76,7 +76,7 @@ func (r *reserve) replace() bool {
 	reservations.Lock()
 	defer reservations.Unlock()
 	addr := r.single.Options().Addr
-	if reservations.count[addr] >= limit/2 || !protocol.CanWatch(r.single) {
+	if reservations.count[addr] >= limit/2 {
 		return false
 	}
 	reservations.count[addr]++

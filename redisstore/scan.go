@@ -30,7 +30,7 @@ func (s *Store) scan(ctx context.Context, prefix string, names []string) ([]stri
 	}
 	return bound.Call(ctx, func() (_ []string, err error) {
 		if cluster := protocol.ClusterOf(s.client); cluster != nil {
-			err = cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error { return scanServer(master) })
+			err = forEachSlotOwner(ctx, cluster, func(master *redis.Client) error { return scanServer(master) })
 		} else {
 			err = scanServer(s.client)
 		}

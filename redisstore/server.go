@@ -43,7 +43,7 @@ func (s *Store) masterFor(ctx context.Context, name string) (*redis.Client, erro
 	if s.kind.Cluster == nil {
 		return nil, nil
 	}
-	lookUp := func() (*redis.Client, error) { return s.kind.Cluster.MasterForKey(ctx, s.keys.lock(name)) }
+	lookUp := func() (*redis.Client, error) { return masterForKey(ctx, s.kind.Cluster, s.keys.lock(name)) }
 	if s.responded.Load() {
 		return lookUp()
 	}

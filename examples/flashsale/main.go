@@ -12,7 +12,6 @@ import (
 	"sync"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/redisstore"
@@ -27,11 +26,7 @@ const (
 func main() {
 	addr := flag.String("addr", "localhost:6379", "Redis `address`")
 	flag.Parse()
-	server := &redis.Options{
-		Addr: *addr,
-		// A maintenance handoff can mix up the responses of a connection.
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	}
+	server := &redis.Options{Addr: *addr}
 	sold, err := run(context.Background(), server, redlatch.Config{})
 	if err != nil {
 		log.Fatal(err)

@@ -7,19 +7,13 @@ import (
 	"log"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/redisstore"
 )
 
 func main() {
-	client := redis.NewClient(&redis.Options{
-		Addr: "localhost:6379",
-
-		// A maintenance handoff can mix up the responses of a connection.
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})
+	client := redis.NewClient(&redis.Options{Addr: "localhost:6379"})
 	store, err := redisstore.New(client, redisstore.Options{})
 	if err != nil {
 		log.Fatal(err)

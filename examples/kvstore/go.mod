@@ -4,7 +4,7 @@ module example.com/kvstore
 go 1.26.0
 
 require (
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redlatch/redlatch v0.0.0
 )
 

@@ -14,7 +14,6 @@ import (
 	"sync"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/engine"
@@ -35,8 +34,6 @@ func Open(socket string) (driver.Store, error) {
 	// The client must not retry: a repeated swap would report that the first one had failed.
 	client := redis.NewClient(&redis.Options{
 		Network: "unix", Addr: socket, MaxRetries: -1, ContextTimeoutEnabled: true,
-		// A maintenance handoff can mix up the responses of a connection.
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 	s, err := engine.New(backend{client}, engine.Options{})
 	if err != nil {

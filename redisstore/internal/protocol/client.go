@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"reflect"
-	"strings"
 	"sync"
 	"time"
 
@@ -45,7 +44,7 @@ func Classify(client any) (ClientKind, error) {
 	switch c := client.(type) {
 	case interface{ Options() *redis.RingOptions }:
 		return ClientKind{}, errors.New("redis.Ring" + unsafeClient)
-	case interface{ ActiveDatabaseID() int }: // the type exists only since go-redis 9.24
+	case interface{ ActiveDatabaseID() int }: // an interface, because the type is experimental
 		return ClientKind{}, errors.New("redis.MultiDBClient" + unsafeClient)
 	case *redis.ClusterClient:
 		r := c.Options()
@@ -105,19 +104,6 @@ func ClusterOf(client Conn) *redis.ClusterClient {
 	}
 	c, _ := client.(*redis.ClusterClient)
 	return c
-}
-
-// CanWatch reports whether Watch is safe to call. In older go-redis versions, it panics when it
-// sets up a connection with streaming credentials.
-func CanWatch(client Conn) bool {
-	if v := redis.Version(); !strings.HasPrefix(v, "9.23.") && v != "9.24.0" {
-		return true
-	}
-	if c := ClusterOf(client); c != nil {
-		return c.Options().StreamingCredentialsProvider == nil
-	}
-	c, ok := client.(*redis.Client)
-	return !ok || c.Options().StreamingCredentialsProvider == nil
 }
 
 // Borrow takes one connection from the client's pool until release is called. It uses Watch

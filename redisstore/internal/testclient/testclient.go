@@ -25,7 +25,7 @@ func Unexported(c redis.UniversalClient) redis.UniversalClient {
 	return struct{ inner }{inner{c}}
 }
 
-// MultiDB has the method that identifies the MultiDBClient of go-redis 9.24.
+// MultiDB has the method that identifies go-redis's MultiDBClient.
 type MultiDB struct{ *redis.Client }
 
 func (MultiDB) ActiveDatabaseID() int { return 0 }
