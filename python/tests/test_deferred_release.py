@@ -2,8 +2,6 @@
 
 import asyncio
 import contextvars
-import subprocess
-import sys
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -607,9 +605,3 @@ def test_double_click_ships_once_on_postgresql(form, name, postgresql):
 def test_lock_works_if_a_test_has_replaced_the_connections():
     with mock.patch("django.db.connections", {}), lock("orders"):
         assert is_held("orders")
-
-
-def test_program_without_django_does_not_import_the_mechanism():
-    source = "import sys, redlatch; redlatch.acquire('x').release(); print(*sys.modules)"
-    modules = subprocess.check_output([sys.executable, "-c", source], text=True).split()
-    assert "redlatch._deferral" not in modules

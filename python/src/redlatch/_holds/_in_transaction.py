@@ -15,7 +15,7 @@ from .._protocol import Message
 from . import _nesting
 from ._state import Hold
 
-Request = Callable[[Supervisor, Transport, Claim, OnProbe], Awaitable[Hold]]
+Request = Callable[[Claim, OnProbe], Awaitable[Hold]]
 
 _ROLLED_BACK: Message = {"failed": True, "reason": "its Django transaction was rolled back"}
 
@@ -72,25 +72,26 @@ class Deferral(_deferral.Deferral):
 
 
 async def acquire(
-    request: Request, supervisor: Supervisor, transport: Transport, claim: Claim
+    request: Request,
+    transactions: list[_deferral.Transaction],
+    supervisor: Supervisor,
+    transport: Transport,
+    claim: Claim,
 ) -> Hold:
     """Return a hold from request, or one that the caller's transactions have kept."""
-    transactions = _deferral.open_transactions()
-    if not transactions or "candidate" in claim.fields:
-        return await request(supervisor, transport, claim, None)
     deferrals = _deferral.pending(transactions)
     on_probe = _limit_wait(transactions, claim)
     if "cache" in claim.fields:
-        return await request(supervisor, transport, claim, on_probe)
+        return await request(claim, on_probe)
 
     kept = await _find_kept(deferrals, await supervisor.agent(transport), transport, claim)
     if kept is None:
         _deferral.check_room(deferrals, claim.name)
-        hold = await request(supervisor, transport, claim, on_probe)
+        hold = await request(claim, on_probe)
     elif _can_share(kept.hold, claim):
         hold = _share(kept, claim)
     else:
-        hold = await _try_beside(kept, request, supervisor, transport, claim)
+        hold = await _try_beside(kept, request, claim)
 
     # A semaphore's holders overlap, so none of them can expect to see another's writes.
     is_semaphore = "weight" in hold.grant
@@ -154,14 +155,12 @@ def _share(deferral: Deferral, claim: Claim) -> Hold:
     return hold
 
 
-async def _try_beside(
-    kept: Deferral, request: Request, supervisor: Supervisor, transport: Transport, claim: Claim
-) -> Hold:
+async def _try_beside(kept: Deferral, request: Request, claim: Claim) -> Hold:
     """Try once, because a wait for the kept lock could not end. A job may have a new window."""
     attempt = claim._replace(fields={**claim.fields, "wait_ms": 0})
     attempt.fields.pop("max_attempts", None)
     try:
-        return await request(supervisor, transport, attempt, None)
+        return await request(attempt, None)
     except LockHeld as error:
         fence = error.holder.fence if error.holder else None
         is_same_job = claim.op == kept.claim.op == "once" and fence == int(kept.hold.grant["fence"])
