@@ -12,7 +12,7 @@ import pytest
 
 import redlatch
 from children import Start
-from redlatch._system._platform import Socket
+from redlatch._system import _platform
 from support import LONG, agent_pid, assert_released, freeze, is_held, kill_agent, lose, until
 
 
@@ -87,8 +87,8 @@ def test_waits_are_withdrawn_when_the_loop_ends(monkeypatch: pytest.MonkeyPatch)
             os.kill(agent_pid(held), signal.SIGCONT)
             return wait(*args, **kwargs)
 
-        wait = Socket.wait
-        monkeypatch.setattr(Socket, "wait", resume_and_wait)
+        wait = _platform.Socket.wait
+        monkeypatch.setattr(_platform.Socket, "wait", resume_and_wait)
         freeze(agent_pid(held))  # so that the cancellations fill the socket
         return held
 

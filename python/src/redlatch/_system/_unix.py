@@ -23,6 +23,8 @@ SEND_FLAGS: int = getattr(_socket, "MSG_NOSIGNAL", 0)  # the program may not ign
 # can import the package, and get an error when they start an agent.
 _CLOCK: int = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", 0))
 
+# Unlike time.monotonic, now advances during a suspend. A test that patches module time affects
+# neither now nor sleep.
 now: Callable[[], float] = partial(getattr(time, "clock_gettime", float), _CLOCK)
 
 _FAULTS = {_signal.SIGSEGV, _signal.SIGBUS, _signal.SIGFPE, _signal.SIGILL}  # for faulthandler
