@@ -14,6 +14,7 @@ SHARED = {
     "_claim",
     "_deferral",
     "_errors",
+    "_frames",
     "_log",
     "_protocol",
     "_status",

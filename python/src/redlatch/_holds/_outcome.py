@@ -5,17 +5,17 @@ import os
 from contextlib import suppress
 from types import FrameType
 
+from .. import _frames
 from .._protocol import Message
 
 _MAX_REASON = 500
-_CO_COROUTINE = 0x80  # as in inspect, which is slow to import
 
 
 def failure(error: BaseException, keeps_text: bool) -> Message:
     """Return the fields that release a lock after an exception. Its text can contain a secret."""
     reason = type(error).__name__
-    for frame, line in _frames(error):
-        if _package(frame) != "redlatch":
+    for frame, line in _frames.traceback(error):
+        if _frames.package(frame) != "redlatch":
             reason += f" at {os.path.basename(frame.f_code.co_filename)}:{line}"
             break
     if keeps_text:
@@ -35,20 +35,14 @@ def is_successful_exit(error: BaseException | None) -> bool:
     """
     if not isinstance(error, SystemExit) or error.code not in (None, 0):
         return False
-    seen = set()  # a program can link exceptions in a cycle
-    while error is not None and id(error) not in seen:
-        if _comes_from_outside(error):
-            return False
-        seen.add(id(error))
-        error = error.__context__
-    return True
+    return not any(map(_comes_from_outside, _frames.chain(error)))
 
 
 def _comes_from_outside(error: BaseException) -> bool:
     """Report whether an exception was raised by something other than the work."""
     if not isinstance(error, (Exception, SystemExit)):
         return True
-    frames = [frame for frame, _ in _frames(error)]
+    frames = [frame for frame, _ in _frames.traceback(error)]
     if any(_abandons_task(frame, error) for frame in frames):
         return True
     return any(map(_is_interruption, frames, [*frames[1:], None]))
@@ -59,7 +53,8 @@ def _abandons_task(frame: FrameType, error: BaseException) -> bool:
 
     A signal handler of an event loop often starts another task, which exits.
     """
-    if _package(frame) != "asyncio" or frame.f_code.co_name not in ("run", "run_until_complete"):
+    runs_loop = frame.f_code.co_name in ("run", "run_until_complete")
+    if not (runs_loop and _frames.package(frame) == "asyncio"):
         return False
     import asyncio
 
@@ -71,10 +66,10 @@ def _abandons_task(frame: FrameType, error: BaseException) -> bool:
 
 def _is_interruption(caller: FrameType, frame: FrameType | None) -> bool:
     """Report whether a step of a traceback is not a call by the work. frame is None at its end."""
-    if _package(caller) == "gevent":  # another greenlet has thrown the exception
+    if _frames.package(caller) == "gevent":  # another greenlet has thrown the exception
         return True
-    if _package(caller) == "asyncio" and caller.f_code.co_name == "_run":
-        return frame is None or not frame.f_code.co_flags & _CO_COROUTINE  # a callback, not a task
+    if _frames.package(caller) == "asyncio" and caller.f_code.co_name == "_run":
+        return frame is None or not frame.f_code.co_flags & _frames.CO_COROUTINE  # not a task
     return frame is not None and _is_signal_handler(caller, frame)
 
 
@@ -86,17 +81,3 @@ def _is_signal_handler(caller: FrameType, frame: FrameType) -> bool:
             return True
     handlers = map(_signal.getsignal, range(1, _signal.NSIG))
     return any(getattr(handler, "__code__", None) is frame.f_code for handler in handlers)
-
-
-def _frames(error: BaseException) -> list[tuple[FrameType, int]]:
-    """Return the frames and lines of a traceback, outermost first, without importing a module."""
-    frames = []
-    entry = error.__traceback__
-    while entry:
-        frames.append((entry.tb_frame, entry.tb_lineno))
-        entry = entry.tb_next
-    return frames
-
-
-def _package(frame: FrameType) -> str:
-    return str(frame.f_globals.get("__name__")).partition(".")[0]

@@ -12,10 +12,10 @@ import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from contextvars import Context, ContextVar
-from traceback import walk_tb
-from types import FrameType, TracebackType
+from types import FrameType
 from typing import Any
 
+from .. import _frames
 from .._agent._multiplexed import MultiplexedConnection
 from . import _stop
 from ._awaiting import awaited_tasks, suspended_frames, tasks_passed_to_wait
@@ -36,16 +36,11 @@ class Term(Lock):
         self._token = marker.set(_context(self._leader._task))
         return held
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         with suppress(ValueError):  # a destroyed task exits its blocks in another context
             self._token.var.reset(self._token)
         if self._leader.loop_running():
-            self._leader.record_waits(frame for frame, _ in walk_tb(traceback))
+            self._leader.record_waits(frame for frame, _ in _frames.traceback(error))
             self._leader.cancel_left_behind()
         await super().__aexit__(kind, error, traceback)
 
