@@ -10,7 +10,7 @@ from .._agent._blocking import BlockingConnection, run
 from .._agent._connection import OnProbe, Transport
 from .._agent._supervisor import Agent, Supervisor
 from .._claim import Claim
-from .._errors import AlreadyDone, LockHeld, LockLost
+from .._errors import AlreadyDone, LockError, LockHeld, LockLost
 from .._protocol import Message
 from . import _nesting
 from ._state import Hold
@@ -86,7 +86,7 @@ async def acquire(
 
     kept = await _find_kept(deferrals, await supervisor.agent(transport), transport, claim)
     if kept is None:
-        _deferral.check_room(deferrals, claim.name)
+        _deferral.check_room(deferrals, claim.name, LockError)
         hold = await request(claim, on_probe)
     elif _can_share(kept.hold, claim):
         hold = _share(kept, claim)

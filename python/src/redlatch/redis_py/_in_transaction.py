@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from redis.exceptions import LockError as RedisLockError
-
 from .. import _deferral
 from .._agent._blocking import run
-from .._errors import LockError
 from ._hold import Hold, SharedConnection
 
 
@@ -36,11 +33,3 @@ def find_kept(deferrals: list[_deferral.Deferral], place: object) -> Deferral | 
         if isinstance(deferral, Deferral) and deferral.place == place and deferral.is_idle():
             return deferral
     return None
-
-
-def check_room(deferrals: list[_deferral.Deferral], name: object) -> None:
-    """Raise redis-py's LockError if another release could not be deferred."""
-    try:
-        _deferral.check_room(deferrals, name)
-    except LockError as error:
-        raise RedisLockError(str(error)) from None
