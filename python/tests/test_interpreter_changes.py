@@ -3,7 +3,6 @@
 import subprocess
 import sys
 
-
 WITHOUT_PRIVATE_FUNCTOOLS = """
 import functools, types
 original = dict(vars(functools))
