@@ -192,6 +192,30 @@ func TestUnresponsiveFirstHostIsSkipped(t *testing.T) {
 	})
 }
 
+// newOverridingStore returns a Store whose sessions turn the read-only default off, as those of
+// pgbouncer 1.26 do.
+func newOverridingStore(t *testing.T, address string) *Store {
+	t.Helper()
+	config, err := pgxpool.ParseConfig(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.ConnConfig.AfterConnect = func(ctx context.Context, c *pgconn.PgConn) error {
+		return c.Exec(ctx, "SET default_transaction_read_only = off").Close()
+	}
+	pool, err := pgxpool.NewWithConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(pool.Close)
+	s, err := New(pool, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
 // In a planned switchover, the old primary becomes read-only but keeps its connections.
 func TestSwitchover(t *testing.T) {
 	t.Parallel()
@@ -224,11 +248,19 @@ func TestSwitchover(t *testing.T) {
 	for _, s := range stores {
 		renew(t, s, h)
 	}
+	overriding := newOverridingStore(t, primary.URL())
+	renew(t, overriding, h)
 	primary.Query("ALTER SYSTEM SET default_transaction_read_only = on")
 	primary.Query("SELECT pg_reload_conf()")
 	servertest.Eventually(t, servertest.Patience, "the demotion", func() bool { return primary.Query("SHOW transaction_read_only") == "on" })
 	standby.Promote()
 	acquire(t, newStore(t, standby.URL(), Options{}), "after")
+	if st, err := overriding.Join(t.Context(), "after", claim(long)); state(err) != readOnly {
+		t.Errorf("Join in a session that overrides the setting = %v, %v; want SQLSTATE %s", st.State, err, readOnly)
+	}
+	if out := overriding.Renew(t.Context(), []driver.Ref{h.ref(long)})[0]; state(out.Err) != readOnly {
+		t.Errorf("Renew in a session that overrides the setting = %v, %v; want SQLSTATE %s", out.State, out.Err, readOnly)
+	}
 	for _, s := range stores {
 		renew(t, s, h)
 		if q, err := s.Inspect(t.Context(), "after"); err != nil || !q.Used() {
