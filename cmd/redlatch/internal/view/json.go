@@ -3,11 +3,13 @@ package view
 
 import (
 	"encoding/json"
+	"fmt"
 	"strings"
 	"time"
+	"unicode"
 )
 
-// JSON encodes doc as one line.
+// JSON encodes doc as one line that is safe to print on a terminal.
 func JSON(doc any) string {
 	var b strings.Builder
 	e := json.NewEncoder(&b)
@@ -15,7 +17,21 @@ func JSON(doc any) string {
 	if err := e.Encode(doc); err != nil {
 		panic(err) // our own types always encode
 	}
-	return strings.TrimSuffix(b.String(), "\n")
+	return escapeControls(strings.TrimSuffix(b.String(), "\n"))
+}
+
+// escapeControls escapes the control characters and direction marks that JSON allows in a string.
+func escapeControls(encoded string) string {
+	var b strings.Builder
+	b.Grow(len(encoded))
+	for _, r := range encoded {
+		if unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) {
+			fmt.Fprintf(&b, `\u%04x`, r)
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
 }
 
 // Time encodes as RFC 3339 in UTC, with millisecond precision.

@@ -57,3 +57,20 @@ func TestPageHasTheNoteOfAWaiter(t *testing.T) {
 		}
 	}
 }
+
+func TestJSONOmitsCachedValues(t *testing.T) {
+	for kind, isShown := range map[string]bool{"cache": false, "job": true} {
+		record := `{"by":"alice","at":1,"value":"secret","kind":"` + kind + `"}`
+		text := JSON(Seal{Value: new(publicValue(lease.Seal{For: time.Minute, Value: record}))})
+		if strings.Contains(text, "secret") != isShown || !strings.Contains(text, "alice") {
+			t.Errorf("a record of the kind %s is printed as %s", kind, text)
+		}
+	}
+}
+
+func TestJSONEscapesControlsAndDirectionMarks(t *testing.T) {
+	got := JSON("é\x1b\x7f\u009b\u061c\u200f\u202e\u2066")
+	if want := `"é\u001b\u007f\u009b\u061c\u200f\u202e\u2066"`; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
