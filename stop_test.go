@@ -239,7 +239,7 @@ func TestShutdownLetsRecipesRecordResults(t *testing.T) {
 				a, b, _ := pair(t)
 				call := func() error {
 					_, err := do(t.Context(), a, func(ctx context.Context) (string, error) {
-						time.Sleep(time.Minute)
+						time.Sleep(50 * time.Second)
 						return "first", ctx.Err()
 					})
 					return err

@@ -205,9 +205,9 @@ func TestSlowLoadRunsOnce(t *testing.T) {
 		for i := range 10 {
 			g := group(t, &store, fmt.Sprint("host", i), flight.Options{})
 			work.Go(func() {
-				got, err := g.Do(t.Context(), "x", time.Minute, func(context.Context) (string, error) {
+				got, err := g.Do(t.Context(), "x", 40*time.Second, func(context.Context) (string, error) {
 					loads.Add(1)
-					time.Sleep(70 * time.Second)
+					time.Sleep(50 * time.Second)
 					return "v", nil
 				})
 				if got != "v" || err != nil {

@@ -183,3 +183,55 @@ func TestOnlyAnOutageLoadsWithoutTheLock(t *testing.T) {
 		})
 	}
 }
+
+var errCacheDown = errors.New("the cache is down")
+
+// failingCache fails after a number of calls.
+type failingCache struct {
+	mapCache
+	remaining int
+}
+
+func (c *failingCache) Get(ctx context.Context, key string) ([]byte, error) {
+	if c.remaining--; c.remaining < 0 {
+		return nil, errCacheDown
+	}
+	return c.mapCache.Get(ctx, key)
+}
+
+func (c *failingCache) Set(ctx context.Context, key string, value []byte, ttl time.Duration) error {
+	if c.remaining--; c.remaining < 0 {
+		return errCacheDown
+	}
+	return c.mapCache.Set(ctx, key, value, ttl)
+}
+
+func TestLoadIfUnavailableSurvivesAFailureOfAnyCallToTheCache(t *testing.T) {
+	const callsOfAMiss = 10
+	for calls := range callsOfAMiss {
+		for _, survives := range []bool{true, false} {
+			synctest.Test(t, func(t *testing.T) {
+				var warning error
+				o := flight.Options{Stale: time.Hour, LoadIfUnavailable: survives, Warn: func(err error) { warning = err }}
+				c := flight.WithCache[int](group(t, memstore.New(), "a", o), &failingCache{remaining: calls})
+				loads := 0
+				got, err := c.Do(t.Context(), "x", time.Minute, func(context.Context) (int, error) {
+					loads++
+					return loads, nil
+				})
+				if survives && (got != 1 || err != nil || !errors.Is(warning, errCacheDown)) {
+					t.Errorf("after %d calls: load %d, %v and the warning %v; want one load and a warning", calls, got, err, warning)
+				}
+				if !survives && !errors.Is(err, errCacheDown) {
+					t.Errorf("after %d calls: %v, want the cache's error", calls, err)
+				}
+				if _, err := c.Refresh(t.Context(), "x", time.Minute, constant(2)); !errors.Is(err, errCacheDown) {
+					t.Errorf("Refresh returned %v, want the cache's error", err)
+				}
+				if err := c.Forget(t.Context(), "x"); !errors.Is(err, errCacheDown) {
+					t.Errorf("Forget returned %v, want the cache's error", err)
+				}
+			})
+		}
+	}
+}

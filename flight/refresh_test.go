@@ -77,17 +77,19 @@ func TestFailedRefreshKeepsTheOldValue(t *testing.T) {
 }
 
 func TestRefreshReportsALostLock(t *testing.T) {
-	o := flight.Options{Lock: redlatch.Options{MaxHold: 10 * time.Second}}
-	forEachPlacement(t, o, func(t *testing.T, refresher, other *flight.Cached[int64]) {
-		wantValue(t, other, 1, 1)
-		_, err := refresher.Refresh(t.Context(), "x", time.Minute, func(ctx context.Context) (int64, error) {
+	synctest.Test(t, func(t *testing.T) {
+		g, locks, _ := failingGroup(t, flight.Options{Stale: time.Hour})
+		c := flight.WithCache[int64](g, new(mapCache))
+		wantValue(t, c, 1, 1)
+		_, err := c.Refresh(t.Context(), "x", time.Minute, func(ctx context.Context) (int64, error) {
+			_, err := locks.Break(t.Context(), "x@fill", redlatch.BreakOptions{})
 			<-ctx.Done()
-			return 2, nil
+			return 2, err
 		})
 		if !errors.Is(err, redlatch.ErrLost) {
 			t.Errorf("Refresh returned %v, want ErrLost", err)
 		}
-		wantValue(t, other, -1, 1)
+		wantValue(t, c, -1, 1)
 	})
 }
 

@@ -30,6 +30,17 @@ func (c meteredCache) Set(_ context.Context, key string, value []byte, _ time.Du
 	return nil
 }
 
+// A meteredMultiCache also reads several keys in one request.
+type meteredMultiCache struct{ meteredCache }
+
+func (c meteredMultiCache) GetMany(_ context.Context, keys []string) (values [][]byte, err error) {
+	c.requests.Add(1)
+	for _, key := range keys {
+		values = append(values, c.values[key])
+	}
+	return values, nil
+}
+
 // The counts include the requests to both the store and the cache. Python's test_requests.py counts
 // those of the other operations, on real servers.
 func TestRequestsOfEachOperation(t *testing.T) {
@@ -55,6 +66,8 @@ func TestRequestsOfEachOperation(t *testing.T) {
 		stored := newGroup(flight.Options{})
 		cached := flight.WithCache[string](stored, cache)
 		stale := flight.WithCache[string](newGroup(flight.Options{Stale: time.Hour}), cache)
+		multi := flight.WithCache[string](stored, meteredMultiCache{cache})
+		staleMulti := flight.WithCache[string](newGroup(flight.Options{Stale: time.Hour}), meteredMultiCache{cache})
 		load := constant("value")
 		errorOf := func(_ string, err error) error { return err }
 
@@ -66,11 +79,15 @@ func TestRequestsOfEachOperation(t *testing.T) {
 			{"a miss in the store", 2, func() error { return errorOf(stored.Do(ctx, "a", time.Hour, load)) }},
 			{"a hit in the store", 1, func() error { return errorOf(stored.Do(ctx, "a", time.Hour, load)) }},
 			{"Forget in the store", 7, func() error { return stored.Forget(ctx, "a", time.Hour) }},
-			{"a miss in a cache", 13, func() error { return errorOf(cached.Do(ctx, "b", time.Hour, load)) }},
+			{"a miss in a cache", 10, func() error { return errorOf(cached.Do(ctx, "b", time.Hour, load)) }},
 			{"a hit in a cache", 2, func() error { return errorOf(cached.Do(ctx, "b", time.Hour, load)) }},
 			{"Forget in a cache", 1, func() error { return cached.Forget(ctx, "b") }},
-			{"a miss with Stale", 17, func() error { return errorOf(stale.Do(ctx, "c", time.Hour, load)) }},
+			{"a miss with Stale", 12, func() error { return errorOf(stale.Do(ctx, "c", time.Hour, load)) }},
 			{"a hit with Stale", 3, func() error { return errorOf(stale.Do(ctx, "c", time.Hour, load)) }},
+			{"a hit in a MultiCache", 1, func() error { return errorOf(multi.Do(ctx, "c", time.Hour, nil)) }},
+			{"a hit in a MultiCache with Stale", 1, func() error { return errorOf(staleMulti.Do(ctx, "c", time.Hour, nil)) }},
+			{"Forget in a MultiCache", 1, func() error { return multi.Forget(ctx, "c") }},
+			{"a miss in a MultiCache", 10, func() error { return errorOf(multi.Do(ctx, "d", time.Hour, load)) }},
 		} {
 			err := step.call()
 			synctest.Wait()

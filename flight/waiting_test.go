@@ -130,9 +130,12 @@ func TestUnreliableLoadKeyDoesNotDefeatForget(t *testing.T) {
 	})
 }
 
-func TestFirstLoadServesTheCallersThatPrecededIt(t *testing.T) {
+func TestForgottenLoadServesTheCallersThatPrecededIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, cache := memstore.New(), new(mapCache)
+		earlier := flight.WithCache[int64](group(t, store, "earlier", flight.Options{}), cache)
+		wantValue(t, earlier, 0, 0)
+		time.Sleep(time.Minute)
 		locks, _ := redlatch.New(store, redlatch.Config{})
 		held, err := locks.Lock(t.Context(), "x@fill", redlatch.Options{})
 		if err != nil {
@@ -364,7 +367,7 @@ func TestCacheDoesNotReturnAnotherCallsResult(t *testing.T) {
 
 // The loads fail, so the store has no result that the last caller could receive instead.
 //
-//	0s  the first load begins, and Forget stops sharing it
+//	0s  the first load begins, and ForgetStored stops sharing it
 //	1s  the second caller waits for the lock
 //	2s  the first load ends, and the second load begins
 //	3s  the last caller joins the second load
@@ -386,7 +389,7 @@ func TestEndOfAForgottenLoadDoesNotStopSharingTheNextLoad(t *testing.T) {
 		var work sync.WaitGroup
 		work.Go(call)
 		synctest.Wait()
-		if err := g.Forget(t.Context(), "key", time.Minute); err != nil {
+		if err := g.ForgetStored(t.Context(), "key", time.Minute); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(time.Second)

@@ -24,6 +24,6 @@ func (r *forgetRequest) start(ctx context.Context, s *session, c call) error {
 		if r.Value != nil {
 			return response{}, g.ForgetIf(ctx, r.Name, *r.Value)
 		}
-		return response{}, g.Forget(ctx, r.Name, once.MaxWindow) // any lifetime selects the same lock
+		return response{}, g.ForgetStored(ctx, r.Name, once.MaxWindow) // any lifetime selects the same lock
 	})
 }
