@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import redlatch
+import redlatch.testing
 from golang import REPOSITORY
 from support import LONG, DictCache, command, kill_agent, until
 
@@ -198,3 +199,16 @@ def test_escape_agrees_with_go():
     assert redlatch.escape("\udcc3\udca9") != redlatch.escape("é")
     with pytest.raises(TypeError):
         redlatch.escape(42)
+
+
+@pytest.mark.parametrize("store", ["mem:", "file:{directory}"])
+def test_each_test_has_its_own_entries(store, tmp_path):
+    cache = DictCache()
+    redlatch.fill("x", lambda: "real", keep=LONG, cache=cache)
+    for test in "first", "second":
+        with redlatch.testing.override(store.format(directory=tmp_path / test)):
+            assert redlatch.fill("x", test.upper, keep=LONG, cache=cache) == test.upper()
+            assert redlatch.fill("x", str, keep=LONG, cache=cache) == test.upper()
+            redlatch.forget("x", cache=cache)
+            assert redlatch.fill("x", test.lower, keep=LONG, cache=cache) == test
+    assert redlatch.fill("x", str, keep=LONG, cache=cache) == "real"

@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import inspect
+import uuid
 from unittest import mock
 
 import django
@@ -110,7 +111,7 @@ def django_redis(url, **options):
     return DjangoRedisCache(url, {"OPTIONS": options})
 
 
-def requests_per_hit(cache, server, asynchronous=False):
+def requests_per_hit(cache, server, asynchronous=False, stale=None):
     """Check hits and forget, and return the requests of a hit, also those that are rejected."""
 
     async def load_async():
@@ -118,8 +119,8 @@ def requests_per_hit(cache, server, asynchronous=False):
 
     async def value():
         if asynchronous:
-            return await redlatch.fill_async("x", load_async, keep=LONG, cache=cache)
-        return redlatch.fill("x", lambda: next(versions), keep=LONG, cache=cache)
+            return await redlatch.fill_async("x", load_async, keep=LONG, cache=cache, stale=stale)
+        return redlatch.fill("x", lambda: next(versions), keep=LONG, cache=cache, stale=stale)
 
     def requests():
         statistics = server.info("commandstats")
@@ -160,7 +161,7 @@ CACHES = {
     "wrapper with mget": (lambda url: ForwardingWithOwnMget(redis.Redis.from_url(url)), 2),
     "mock": (lambda url: mock.Mock(wraps=redis.Redis.from_url(url)), 2),
     "only get and set": (lambda url: DictCache(), 0),
-    "django in memory": (lambda url: locmem.LocMemCache(url, {}), 0),
+    "django in memory": (lambda url: locmem.LocMemCache(uuid.uuid4().hex, {}), 0),
 }
 
 
@@ -168,6 +169,46 @@ CACHES = {
 def test_requests_of_a_hit(kind, url, server):
     create, expected = CACHES[kind]
     assert requests_per_hit(create(url), server) == expected
+
+
+@pytest.mark.parametrize("kind", CACHES)
+def test_requests_of_a_hit_with_stale(kind, url, server):
+    create, without_stale = CACHES[kind]
+    expected = 3 if without_stale == 2 else without_stale
+    assert requests_per_hit(create(url), server, stale=LONG) == expected
+
+
+@pytest.mark.parametrize("method", ["set", "execute_command"])
+def test_miss_uses_a_patched_method_instead_of_a_pipeline(method, url, server):
+    cache = redis.Redis.from_url(url)
+    with mock.patch.object(cache, method, wraps=getattr(cache, method)) as patch:
+        redlatch.fill("x", str, keep=LONG, cache=cache, stale=LONG)
+    written = {arg for call in patch.call_args_list for arg in call.args if isinstance(arg, str)}
+    assert {key.decode() for key in server.scan_iter()} <= written
+
+
+def test_rejected_write_does_not_quote_the_value(url, server):
+    def load():
+        server.execute_command("ACL", "SETUSER", "reader", "-set")
+        return "token"
+
+    server.execute_command("ACL", "SETUSER", "reader", "on", ">secret", "~*", "+@all")
+    cache = redis.Redis.from_url(url, username="reader", password="secret")
+    with pytest.raises(redis.ResponseError) as failure:
+        redlatch.fill("x", load, keep=LONG, cache=cache, stale=LONG)
+    assert "token" not in str(failure.value)
+
+
+def test_repeated_pipeline_does_not_defeat_forget(url, server, monkeypatch):
+    def execute_twice(pipeline, **options):
+        commands = list(pipeline.command_stack)
+        execute(pipeline, **options)
+        pipeline.command_stack = commands
+        return execute(pipeline, **options)
+
+    execute = redis.client.Pipeline.execute
+    monkeypatch.setattr(redis.client.Pipeline, "execute", execute_twice)
+    assert requests_per_hit(redis.Redis.from_url(url), server) == 1
 
 
 @pytest.mark.parametrize("kind", ["redis-py", "valkey-py", "django", "django-redis"])
@@ -189,13 +230,16 @@ def test_hit_uses_a_get_that_is_patched_in_the_class(kind, wraps, url, server, m
 
 @pytest.mark.parametrize("library", [redis.asyncio, valkey.asyncio])
 def test_asynchronous_hit_makes_one_request(library, url, server):
-    assert requests_per_hit(library.from_url(url), server, asynchronous=True) == 1
+    assert requests_per_hit(library.from_url(url), server, asynchronous=True, stale=LONG) == 1
 
 
 @pytest.mark.parametrize("kind", ["redis-py", "django", "django-redis", "ignored exceptions"])
 def test_hit_on_a_server_that_rejects_keys_of_several_slots(kind, node):
     create, _ = CACHES[kind]
-    assert requests_per_hit(create(node.url), redis.Redis.from_url(node.url)) == 2
+    server = redis.Redis.from_url(node.url)
+    assert requests_per_hit(create(node.url), server, stale=LONG) == 3
+    server.flushall()
+    assert requests_per_hit(create(node.url), server) == 2
 
 
 def test_asynchronous_hit_with_django(url, server):

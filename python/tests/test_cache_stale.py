@@ -159,7 +159,7 @@ def test_outage_delays_only_the_first_miss(fill, cache, down, caplog):
         assert fill(value.upper, **options) == value.upper()
         client.forget("x", cache=cache)
         assert fill(value, cache=None, stale=None, **options) == value
-    assert len(events) == len(caplog.records) == 1
+    assert [event.kind for event in events].count("refused") == len(caplog.records) == 1
 
 
 def test_slow_or_rejecting_store_is_not_an_outage(private_redis_url, monkeypatch, caplog):

@@ -213,3 +213,21 @@ def test_greenlets_take_turns(patch_threads, start):
         say(*set(call.get() for call in calls))
     """)
     assert program.read() == "page"
+
+
+@pytest.mark.parametrize("has_cache", [True, False])
+def test_next_caller_loads_when_a_hung_load_reaches_its_limit(has_cache):
+    def hang():
+        began.set()
+        proceed.wait()
+        return "slow"
+
+    began, proceed = threading.Event(), threading.Event()
+    options = {"keep": LONG, "cache": DictCache() if has_cache else None, "ttl": 3600}
+    with ThreadPoolExecutor(1) as pool, ExitStack() as cleanup:
+        cleanup.callback(proceed.set)
+        slow = pool.submit(redlatch.fill, "x", hang, max_hold=0.5, **options)
+        began.wait()
+        assert redlatch.fill("x", lambda: "new", **options) == "new"
+    assert slow.result() == "slow"
+    assert redlatch.fill("x", str, **options) == "new"

@@ -30,7 +30,7 @@ PERMITTED = {
     "_events": {"_system"},
     "_agent": {"_system", "_events"},
     "_holds": {"_system", "_events", "_agent", "_names"},
-    "_cache": {"_system", "_agent", "_names", "_holds"},
+    "_cache": {"_system", "_events", "_agent", "_names", "_holds"},
     "redis_py": {"_system", "_agent", "_holds"},
     "testing": {"_agent"},
     "_client": {"_events", "_agent", "_holds", "_cache"},

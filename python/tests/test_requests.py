@@ -31,7 +31,7 @@ LIMITS = {
     "miss in the store": (2, 2),
     "hit in the store": (2, 2),
     "forget in the store": (11, 12),
-    "miss in a cache": (12, 12),
+    "miss in a cache": (6, 6),
     "hit in a cache": (1, 1),
     "forget in a cache": (1, 1),
 }

@@ -150,14 +150,14 @@ var pythonMutants = []Mutant{
 	// Safeguard: It stores its value only while it has the lock or the current version.
 	{
 		Name: "a load stores its value after a loss",
-		File: "python/src/redlatch/_cache/_fill.py", Func: "_Request._load_entry",
+		File: "python/src/redlatch/_cache/_fill.py", Func: "_Request._may_store",
 		Old: "await run._hold.check(self._transport)", New: "pass",
 		Pytest: "test_cache_protocol.py::test_value_is_not_stored_after_the_loss_of_its_lock",
 	},
 	{
 		Name: "a load without the lock replaces a newer value",
-		File: "python/src/redlatch/_cache/_fill.py", Func: "_Request._load_entry",
-		Old: "run or await self._entry.is_current(version)", New: "True",
+		File: "python/src/redlatch/_cache/_fill.py", Func: "_Request._may_store",
+		Old: "return await self._entry.is_current(version)", New: "return True",
 		Pytest: "test_cache_protocol.py::test_load_without_the_lock_keeps_a_newer_value",
 	},
 	{

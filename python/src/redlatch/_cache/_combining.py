@@ -1,18 +1,19 @@
-"""Decides whether a cache can read an entry's version and value in one request.
+"""Decides whether a cache can combine several calls of get and set in one request.
 
 A cache only promises get and set. A subclass, a wrapper or a mock can change what get does, for
 example by adding a prefix, and still offer an mget that does not. So only known classes qualify.
 """
 
+from typing import Any
+
+_REDIS_MODULES = {"redis.asyncio.client", "redis.client", "valkey.asyncio.client", "valkey.client"}
 _MODULES = {
+    *_REDIS_MODULES,
+    "django.core.cache.backends.memcached",
     "django.core.cache.backends.redis",
     "django_redis.cache",
     "django_redis.client.default",
     "django_redis.client.sentinel",
-    "redis.asyncio.client",
-    "redis.client",
-    "valkey.asyncio.client",
-    "valkey.client",
 }
 _REJECTIONS = "ResponseError", "RedisClusterException"
 
@@ -20,17 +21,13 @@ _REJECTIONS = "ResponseError", "RedisClusterException"
 _rejected: set[type] = set()
 
 
-def are_supported(cache: object, get: object) -> bool:
+def can_read_many(cache: object, get: object) -> bool:
     """Report whether get is the unchanged method of a client that can combine reads."""
     client = getattr(get, "__self__", None)
     hides_rejections = getattr(client, "_ignore_exceptions", False)  # an option of django-redis
     inner_class = getattr(client, "_client_cls", type(client))  # its option CLIENT_CLASS
     is_known = type(client).__module__ in _MODULES and inner_class.__module__ in _MODULES
-    methods = get, getattr(client, "get", None)  # Django's aget calls get
-    # Unlike __module__, the globals are not copied by functools.wraps.
-    origins = (getattr(method, "__globals__", {}).get("__name__", "") for method in methods)
-    library = type(client).__module__.partition(".")[0]
-    is_patched = any(origin.partition(".")[0] != library for origin in origins)
+    is_patched = _is_patched(client, get, getattr(client, "get", None))  # Django's aget calls get
     wrapper_has_mget = cache is not client and hasattr(type(cache), "mget")
     is_unchanged = is_known and not is_patched and not wrapper_has_mget
     return is_unchanged and not hides_rejections and type(client) not in _rejected
@@ -45,3 +42,26 @@ def stop_if_rejected(get: object, error: Exception) -> bool:
     if is_rejection:
         _rejected.add(type(getattr(get, "__self__", None)))
     return is_rejection
+
+
+def new_pipeline(get: object, set_: object) -> Any:
+    """Return a pipeline if both are the unchanged methods of a Redis client, or else None."""
+    client = getattr(get, "__self__", None)
+    is_known = type(client).__module__ in _REDIS_MODULES
+    if client is None or not is_known or getattr(set_, "__self__", None) is not client:
+        return None
+    has_own_connection = client.connection is not None  # a pipeline would take another
+    if has_own_connection or _is_patched(client, get, set_, client.execute_command):
+        return None
+    return client.pipeline(transaction=False)
+
+
+def _is_patched(client: object, *methods: object) -> bool:
+    """Report whether one of the methods comes from another library than the client."""
+    library = type(client).__module__.partition(".")[0]
+    for method in methods:
+        # Unlike __module__, the globals are not copied by functools.wraps.
+        origin = getattr(method, "__globals__", {}).get("__name__", "")
+        if origin.partition(".")[0] != library:
+            return True
+    return False

@@ -1,0 +1,61 @@
+"""Keeps a load from publishing rows that its Django transaction may still roll back."""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any
+
+from .. import _transactions
+from .._agent._blocking import BlockingConnection
+from .._agent._connection import Transport
+
+
+def _open_connections(transport: Transport) -> list[Any]:
+    """Return the caller's connections that are in a transaction, other than that of a TestCase."""
+    if transport is not BlockingConnection:  # Django has no asynchronous transactions
+        return []
+    connections = _transactions.in_atomic_block()
+    return [each for each in connections if not _transactions.is_test(each.atomic_blocks[0])]
+
+
+def has_writes(transport: Transport) -> bool:
+    """Report whether one of the caller's transactions may have changed rows."""
+    return any(map(may_have_written, _open_connections(transport)))
+
+
+def may_have_written(connection: Any) -> bool:
+    """Report whether a transaction may have changed rows. Only PostgreSQL can rule that out."""
+    is_usable = connection.connection and not connection.needs_rollback
+    if connection.vendor != "postgresql" or not is_usable or _transactions.is_aborted(connection):
+        return True
+    with connection.connection.cursor() as cursor:  # it bypasses the program's wrappers
+        cursor.execute("SELECT txid_current_if_assigned() IS NOT NULL")
+        return bool(cursor.fetchone()[0])
+
+
+@contextmanager
+def record_queries(transport: Transport) -> Iterator[set[Any]]:
+    """Yield a set that collects the connections whose transactions run a statement."""
+
+    def execute(run: Callable[..., object], *args: Any) -> object:
+        *_, context = args
+        queried.add(context["connection"])
+        return run(*args)
+
+    queried: set[Any] = set()
+    with ExitStack() as wrappers:
+        for connection in _open_connections(transport):
+            wrappers.enter_context(connection.execute_wrapper(execute))
+        yield queried
+
+
+def after_commits(connections: list[Any], action: Callable[[], object]) -> None:
+    """Call action after the last of the connections has committed, unless one rolls back."""
+
+    def count_commit() -> None:
+        remaining.pop()
+        if not remaining:
+            action()
+
+    remaining = list(connections)
+    for connection in connections:
+        connection.on_commit(count_commit)
