@@ -253,6 +253,13 @@ func (s *testStore) poll(ctx context.Context, name, id string, rev uint64) (leas
 	return s.Store.Wait(ctx, name, id, rev)
 }
 
+func (s *testStore) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	if s.down.Load() {
+		return lease.Queue{}, errDown
+	}
+	return s.Store.Inspect(ctx, name)
+}
+
 func (s *testStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	if s.failsRenewals.Load() {
 		return slices.Repeat([]driver.Outcome{{Err: errDown}}, len(refs))

@@ -13,6 +13,8 @@ import (
 // acquire waits for the lock. It leaves the queue while the client is stopped, because a grant
 // would only block the other waiters.
 func (h *hold) acquire(ctx context.Context, start lease.Instant) (*redlatch.Held, error) {
+	ctx, stop := h.watchLongWait(ctx)
+	defer stop()
 	for {
 		attempt, withdraw := context.WithCancel(ctx)
 		h.withdraw.Store(&withdraw)
