@@ -229,6 +229,18 @@ def test_stopped_leader_does_not_campaign_again():
         redlatch.elect("x", lead, stop=True)
 
 
+def test_leader_logs_that_it_has_won(caplog):
+    async def lead(held):
+        return held.fence
+
+    with caplog.at_level("INFO", "redlatch"):
+        fences = [redlatch.elect("x", lambda held: held.fence)]
+        fences.append(asyncio.run(redlatch.elect_async("x", lead)))
+    assert [(record.levelname, record.message) for record in caplog.records] == [
+        ("INFO", f"this process now leads 'x', with fence {fence}") for fence in fences
+    ]
+
+
 def test_close_ends_the_campaign(caplog):
     with redlatch.lock("x"), redlatch.Client() as client, ThreadPoolExecutor() as pool:
         campaign = pool.submit(client.elect, "x", print)
