@@ -41,6 +41,45 @@ def test_each_wait_and_hold_ends_with_one_event():
     assert events[2].seconds > events[1].seconds > 0
 
 
+async def fail_in_task(error):
+    async with redlatch.lock("x"):
+        raise error
+
+
+def fail_in(block, error):
+    with block:
+        raise error
+
+
+@pytest.mark.parametrize(
+    "fail",
+    [
+        lambda error: fail_in(redlatch.lock("x"), error),
+        lambda error: fail_in(redlatch.once("x", every=LONG), error),
+        lambda error: fail_in(redlatch.lock_all(["x", "y"]), error),
+        lambda error: fail_in(redlatch.mutex("x"), error),
+        lambda error: asyncio.run(fail_in_task(error)),
+    ],
+    ids=["lock", "once", "lock_all", "mutex", "async"],
+)
+def test_release_reports_the_exception_of_its_block(fail):
+    events, error = [], OSError("the charge failed")
+    redlatch.configure(on_event=events.append)
+    with pytest.raises(OSError):
+        fail(error)
+    assert [(each.kind, each.error) for each in events] == [("acquired", None), ("released", error)]
+
+
+def test_release_reports_no_exception_that_the_outer_block_handles():
+    events = []
+    redlatch.configure(on_event=events.append)
+    with redlatch.lock("x"), suppress(OSError):
+        fail_in(redlatch.lock("x", reentrant=True), OSError())
+    with pytest.raises(SystemExit):
+        fail_in(redlatch.lock("x"), SystemExit(0))
+    assert [event.error for event in events] == [None] * 4
+
+
 def test_release_reports_a_loss_that_another_thread_is_logging(monkeypatch):
     events, logging_began, block_ended = [], threading.Event(), threading.Event()
 
