@@ -33,7 +33,7 @@ class Event(NamedTuple):
     seconds: float
     """How long the wait, the hold or the call lasted."""
     error: BaseException | None = None
-    """Why the lock was refused or lost, or why the call failed."""
+    """Why the lock was refused or lost, or the exception that ended the block or the call."""
 
 
 OnEvent = Callable[[Event], object]
