@@ -9,9 +9,10 @@ import json
 import os
 import sys
 import time
-from collections.abc import Callable
+import uuid
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from typing import Any
 
 import redis
@@ -22,6 +23,7 @@ import redlatch
 
 TTL = 30
 KEEP = 3600
+KEEP_MISS = 10  # so that the values do not fill the server
 WARM_UP = 100_000_000  # nanoseconds
 
 NewLock = Callable[[str], Any]
@@ -39,20 +41,53 @@ def connect(library: str, tasks: int, url: str) -> NewLock:
     return lambda name: server.lock(name, timeout=TTL)
 
 
-def connect_cache(library: str, url: str) -> NewLock:
+def connect_all(library: str, count: int, url: str) -> NewLock:
+    """Return a function that acquires several locks in place of one."""
+
+    def names(prefix: str) -> list[str]:
+        return [f"{prefix}/{i}" for i in range(count)]
+
+    @contextmanager
+    def lock_in_order(prefix: str) -> Iterator[None]:
+        with ExitStack() as locks:
+            for name in sorted(names(prefix)):
+                locks.enter_context(server.lock(name, timeout=TTL))
+            yield
+
+    if library == "redlatch":
+        client = redlatch.Client(url)
+        return lambda prefix: client.lock_all(names(prefix), ttl=TTL)
+    server = redis.Redis.from_url(url)
+    return lock_in_order
+
+
+def connect_cache(library: str, options: dict[str, Any], url: str) -> NewLock:
     """Return a function that reads a cached value in place of acquiring a lock."""
 
-    def load(key: str) -> str:
-        return f"a value of about fifty bytes for {key}, such as a token"
+    def load(key: str) -> object:
+        return items or f"a value of about fifty bytes for {key}, such as a token"
 
-    cached: Callable[[str], str]
+    def by_hand(key: str) -> object:
+        if (data := cache.get(key)) is None:
+            with cache.lock(key + ":lock", timeout=TTL):
+                if (data := cache.get(key)) is None:
+                    data = json.dumps(load(key))
+                    cache.set(key, data, keep)
+        return json.loads(data)
+
+    items = [{"id": i, "title": f"product {i}", "cents": i * 7} for i in range(options["Items"])]
+    keep = KEEP_MISS if options["Miss"] else KEEP
+    cache: Any = redis.Redis.from_url(url)
+    cached: Callable[[str], object] = by_hand
     if library == "redlatch":
-        cache = redis.Redis.from_url(url)
-        cached = redlatch.Client(url).cached("hit/{key}", keep=KEEP, cache=cache)(load)
-    else:
+        stale = keep if options["Stale"] else None
+        cached = redlatch.Client(url).cached("hit/{key}", keep=keep, stale=stale, cache=cache)(load)
+    elif library == "dogpile.cache":
         arguments = {"url": url, "distributed_lock": True, "thread_local_lock": False}
-        region = make_region().configure("dogpile.cache.redis", KEEP, arguments)
+        region = make_region().configure("dogpile.cache.redis", keep, arguments)
         cached = region.cache_on_arguments()(load)
+    if options["Miss"]:
+        return lambda _: nullcontext(cached(uuid.uuid4().hex))
     return lambda name: nullcontext(cached(name))
 
 
@@ -79,8 +114,10 @@ async def run_task(new_lock: NewLock, name: str, start: int, duration: int) -> W
 def main() -> None:
     load = json.loads(sys.argv[1])
     library, url = load["Library"], os.environ["REDLATCH_URL"]
-    if load["Cached"]:
-        new_lock = connect_cache(library, url)
+    if load["Cache"]:
+        new_lock = connect_cache(library, load["Cache"], url)
+    elif load["Names"]:
+        new_lock = connect_all(library, load["Names"], url)
     else:
         new_lock = connect(library, load["Tasks"], url)
     names = [f"python/{i}" for i in range(load["Tasks"] or load["Threads"])]
