@@ -47,8 +47,8 @@ def stop_if_rejected(get: object, error: Exception) -> bool:
 def new_pipeline(get: object, set_: object) -> Any:
     """Return a pipeline if both are the unchanged methods of a Redis client, or else None."""
     client = getattr(get, "__self__", None)
-    is_known = type(client).__module__ in _REDIS_MODULES
-    if client is None or not is_known or getattr(set_, "__self__", None) is not client:
+    is_same_client = getattr(set_, "__self__", None) is client
+    if client is None or not is_same_client or type(client).__module__ not in _REDIS_MODULES:
         return None
     has_own_connection = client.connection is not None  # a pipeline would take another
     if has_own_connection or _is_patched(client, get, set_, client.execute_command):
