@@ -2,14 +2,20 @@ package redlatch_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -152,20 +158,20 @@ func TestLockAllEndsWhenOneIsLost(t *testing.T) {
 // The second Unlock retries only the releases that failed.
 func TestLockAllCanBeUnlockedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, _, m := pair(t)
+		var failing atomic.Bool
+		failing.Store(true)
+		a := locker(t, hookstore.New(memstore.New(), func(_ context.Context, c hookstore.Call) error {
+			if c.Method == "Leave" && c.Name == "x" && failing.Load() {
+				return errNoConnection
+			}
+			return c.Send()
+		}), redlatch.Config{})
 		all, err := a.LockAll(t.Context(), []string{"x", "y"}, redlatch.Options{TTL: time.Minute})
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.set(func(m *faultyStore) {
-			m.before = func(context.Context, string) { // the store fails after y is released
-				if m.leaves.Load() == 2 {
-					m.set(func(m *faultyStore) { m.down = true })
-				}
-			}
-		})
 		mustBe(t, all.Unlock(), redlatch.ErrUnavailable)
-		m.set(func(m *faultyStore) { m.down, m.before = false, nil })
+		failing.Store(false)
 		mustUnlock(t, all)
 		mustBe(t, all.Unlock(), redlatch.ErrNotHeld)
 	})
@@ -222,4 +228,104 @@ func TestLockAllCountsEveryLockAgainstMaxWait(t *testing.T) {
 			})
 		})
 	}
+}
+
+var errNoConnection = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("connection refused")}
+
+func numberedNames(n int) (names []string) {
+	for i := range n {
+		names = append(names, fmt.Sprintf("%05d", i))
+	}
+	return names
+}
+
+// delayed returns a store whose calls for a name take the given time.
+func delayed(store driver.Store, delay func(name string) time.Duration) driver.Store {
+	return hookstore.New(store, func(_ context.Context, c hookstore.Call) error {
+		time.Sleep(delay(c.Name))
+		return c.Send()
+	})
+}
+
+func TestLockAllSendsItsCallsTogether(t *testing.T) {
+	for names, want := range map[int]time.Duration{2: 2 * time.Millisecond, 100: 2 * time.Millisecond, 300: 6 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			l := locker(t, delayed(memstore.New(), func(string) time.Duration { return time.Millisecond }), redlatch.Config{})
+			began := time.Now()
+			mustUnlock(t, must(l.LockAll(t.Context(), numberedNames(names), redlatch.Options{})))
+			if took := time.Since(began); took != want {
+				t.Errorf("%d names took %v, want %v", names, took, want)
+			}
+		})
+	}
+}
+
+func TestLockAllRejectsTooManyNames(t *testing.T) {
+	_, err := locker(t, memstore.New(), redlatch.Config{}).LockAll(t.Context(), numberedNames(redlatch.MaxNames+1), redlatch.Options{})
+	mustBe(t, err, redlatch.ErrInvalid)
+}
+
+func TestWaitingLockAllHoldsOnlyEarlierNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		var events []string
+		record := func(kind string) func(redlatch.Event) {
+			return func(e redlatch.Event) {
+				mu.Lock()
+				defer mu.Unlock()
+				events = append(events, kind+" "+e.Name)
+			}
+		}
+		store := memstore.New()
+		l := locker(t, store, redlatch.Config{Observer: redlatch.Observer{Acquired: record("acquired"), Refused: record("refused"), Released: record("released")}})
+		rival := locker(t, store, redlatch.Config{})
+		mustLock(t, rival, "b", redlatch.Options{})
+		wantEvents := func(want ...string) {
+			t.Helper()
+			_, err := l.LockAll(t.Context(), []string{"a", "b", "c"}, redlatch.Options{MaxWait: 600 * time.Millisecond, HoldAtLeast: time.Hour})
+			mustBe(t, err, redlatch.ErrHeld)
+			synctest.Wait()
+			if !slices.Equal(events, want) {
+				t.Errorf("events %q, want %q", events, want)
+			}
+			events = nil
+		}
+		wantEvents("acquired a", "acquired c", "released c", "refused b", "released a")
+		wantEvents("acquired a", "refused b", "released a") // it has just found a name held
+		wantEvents("acquired a", "acquired c", "released c", "refused b", "released a")
+	})
+}
+
+// Each host is closer to another name, so trying both together would give each of them one.
+func TestOneOfTwoImpatientCallsGetsTheSet(t *testing.T) {
+	for _, o := range []redlatch.Options{{MaxAttempts: 1}, {MaxWait: time.Millisecond}} {
+		synctest.Test(t, func(t *testing.T) {
+			store := memstore.New()
+			var winners atomic.Int32
+			var work sync.WaitGroup
+			for _, delays := range []map[string]time.Duration{{"b": time.Millisecond}, {"a": 20 * time.Millisecond}} {
+				l := locker(t, delayed(store, func(name string) time.Duration { return delays[name] }), redlatch.Config{})
+				work.Go(func() {
+					if _, err := l.LockAll(t.Context(), []string{"a", "b"}, o); err == nil {
+						winners.Add(1)
+					}
+				})
+			}
+			work.Wait()
+			if n := winners.Load(); n != 1 {
+				t.Errorf("%+v: %d calls got the set, want 1", o, n)
+			}
+		})
+	}
+}
+
+func TestLockAllWaitsForAnOutageOnlyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		down := hookstore.New(memstore.New(), func(context.Context, hookstore.Call) error { return errNoConnection })
+		began := time.Now()
+		_, err := locker(t, down, redlatch.Config{}).LockAll(t.Context(), []string{"a", "b"}, redlatch.Options{RetryFor: 10 * time.Second})
+		if took := time.Since(began).Round(time.Second); !driver.Outage(err) || took != 10*time.Second {
+			t.Errorf("%v after %v, want an outage after RetryFor", err, took)
+		}
+	})
 }

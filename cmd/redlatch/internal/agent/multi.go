@@ -83,15 +83,16 @@ func (m *multiLock) describe() (locks []lockInfo) {
 func (h *hold) releaseAll(e *ending) {
 	unused := e != nil && e.unused
 	lost := h.multi.loss()
+	unlock := h.multi.all.Unlock
+	if unused {
+		unlock = h.multi.all.UnlockUnused
+	}
 	var unconfirmed error
-	for _, held := range slices.Backward(h.multi.all.Each()) {
-		unlock := held.Unlock
-		if unused {
-			unlock = held.UnlockUnused
-		}
-		if err := unlock(); jobrun.Lost(err) != nil {
-			lost = cmp.Or(lost, err)
-		} else {
+	if joined, ok := unlock().(interface{ Unwrap() []error }); ok {
+		for _, err := range joined.Unwrap() {
+			if jobrun.Lost(err) != nil {
+				lost = cmp.Or(lost, err)
+			}
 			unconfirmed = cmp.Or(unconfirmed, err)
 		}
 	}
