@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -35,15 +37,58 @@ func (s *Store) retryMigration(ctx context.Context, began lease.Instant, err err
 	default:
 		return false
 	}
-	left := s.migrationTimeout - elapsed.Now().Sub(began)
-	if end, ok := ctx.Deadline(); ok {
-		left = min(left, time.Until(end))
-	}
 	const reserved = 10 * migrationPause // for the last attempt
-	if left <= reserved {
-		return false
+	return timeLeft(ctx, began, s.migrationTimeout) > reserved && elapsed.Pause(ctx, migrationPause)
+}
+
+// timeLeft returns how long a call that may take up to limit can continue.
+func timeLeft(ctx context.Context, began lease.Instant, limit time.Duration) time.Duration {
+	left := limit - elapsed.Now().Sub(began)
+	if end, ok := ctx.Deadline(); ok {
+		return min(left, time.Until(end))
 	}
-	return elapsed.Pause(ctx, migrationPause)
+	return left
+}
+
+// clusterReportsFailedReplicas reports whether every replica of a master has the flag "fail". A node gets
+// that flag only from a majority of the masters, so a master that is cut off never sets it.
+func clusterReportsFailedReplicas(ctx context.Context, master *redis.Client) bool {
+	const idField, flagsField, masterField = 0, 2, 3
+	var self string
+	replicas, failed := make(map[string]int), make(map[string]int) // by the ID of their master
+	for line := range strings.Lines(master.ClusterNodes(ctx).Val()) {
+		fields := strings.Fields(line)
+		if len(fields) <= masterField {
+			continue
+		}
+		flags := strings.Split(fields[flagsField], ",")
+		if slices.Contains(flags, "myself") {
+			self = fields[idField]
+		}
+		replicas[fields[masterField]]++
+		if slices.Contains(flags, "fail") {
+			failed[fields[masterField]]++
+		}
+	}
+	return failed[self] > 0 && failed[self] == replicas[self]
+}
+
+// checkKeysAreUnchanged rejects a cluster client whose hook or wrapper rewrites keys. A write that waits
+// for a replica bypasses that client, so it would use another key.
+func (s *Store) checkKeysAreUnchanged(ctx context.Context, key string) error {
+	if s.kind.Cluster == nil || s.keysVerified.Load() {
+		return nil
+	}
+	received, err := s.client.Eval(ctx, "return KEYS[1]", []string{key}).Text()
+	if err != nil {
+		return err
+	}
+	if received != key {
+		return &driver.Fault{Kind: driver.Refused, Err: errors.New("the cluster client rewrites keys, but waiting for a replica " +
+			"bypasses it: use Options.Prefix with a client that does not, or set Options.Replicas to NoReplicas")}
+	}
+	s.keysVerified.Store(true)
+	return nil
 }
 
 // forEachSlotOwner calls f concurrently for each master that owns a slot. ForEachMaster also visits

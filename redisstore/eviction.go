@@ -11,10 +11,59 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/bound"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/eviction"
+	"github.com/redlatch/redlatch/internal/listing"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
+
+// refusesEviction reports whether an evicting server is refused. A quorum relies on its majority instead.
+func (s *Store) refusesEviction() bool { return !s.opts.AcceptEviction && !s.votes.Load() }
+
+// checkEviction returns st, the result of a join, unless the server is likely to evict the claim or its
+// record. It follows the join, which has usually brought the survey up to date. A seal is always reported.
+func (s *Store) checkEviction(ctx context.Context, name string, c lease.Claim, st lease.Standing) (lease.Standing, error) {
+	sealed := st.State == lease.Busy && st.Seal.Closed()
+	if !s.refusesEviction() || sealed || eviction.Accepted(ctx) {
+		return st, nil
+	}
+	survey := &s.serverFor(ctx, name).guard.survey
+	_, evictions, expires := survey.state()
+	if elapsed.Now() >= expires {
+		var err error
+		evictions, err = bound.Call(ctx, func() (*eviction.State, error) { return s.readEvictions(ctx, name, survey) })
+		if err != nil {
+			return lease.Standing{}, fault(err)
+		}
+	}
+	leavesRecord := c.OnSeal == lease.SealFail || listing.IsMark(c.Owner)
+	if evictions == nil || (evictions.SparesLocks && !leavesRecord) {
+		return st, nil
+	}
+	if st.State == lease.Held {
+		_, _, _ = s.leaveAs(ctx, name, c.ID, st.Ticket, lease.Seal{}) // after a failure, the Locker withdraws the claim
+	}
+	return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: &evictingError{reason: evictions.Reason}}
+}
+
+// readEvictions repeats the survey of the named lock's server.
+func (s *Store) readEvictions(ctx context.Context, name string, v *survey) (*eviction.State, error) {
+	server, err := protocol.ServerOf(ctx, s.client, s.keys.lock(name))
+	if err == nil {
+		err = v.read(ctx, server)
+	}
+	_, evictions, _ := v.state()
+	return evictions, err
+}
+
+// An evictingError reports a server that is full and deletes keys. See [Options].AcceptEviction.
+type evictingError struct{ reason string }
+
+func (e *evictingError) Error() string {
+	return "the server is full and deletes keys, so work could run twice: " + e.reason +
+		"; give it more memory, or, to accept that risk, set eviction=accept (in Go: AcceptEviction)"
+}
 
 // Eviction implements [driver.EvictionReporter]. It sends INFO to the server, or to every master of a
 // Cluster.
@@ -43,7 +92,7 @@ func (s *Store) Eviction(ctx context.Context) []driver.Eviction {
 
 func mastersOf(ctx context.Context, cluster *redis.ClusterClient) (masters []*redis.Client, err error) {
 	var mu sync.Mutex
-	err = cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
+	err = forEachSlotOwner(ctx, cluster, func(master *redis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
 

@@ -16,7 +16,7 @@ import (
 func TestFailoverNotifiesAllHolders(t *testing.T) {
 	t.Parallel()
 	r := servertest.Sentinel(t, servertest.ReplicatedConfig{})
-	s := sentinelStore(t, r, Options{})
+	s := sentinelStore(t, r, Options{Replicas: NoReplicas})
 	all := told(t, s)
 	c := claim(time.Hour)
 	join(t, s, "kept", c, lease.Held)

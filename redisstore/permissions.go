@@ -20,6 +20,7 @@ type need struct{ without, rules string }
 
 const (
 	withoutPush     = "waiters poll"
+	withoutWait     = "failovers are unprotected"
 	withoutNames    = "Names lists nothing"
 	withoutRedisson = "a conflicting Redisson lock is not identified"
 )
@@ -31,7 +32,7 @@ var (
 		{withoutPush, "+publish +subscribe +unsubscribe +pubsub|numsub"},
 		{"", "+ping"},
 		{"connections use an older protocol", "+hello"},
-		{"restarts and failovers are detected late, and the server cannot vote in a quorum", "+info"},
+		{"failovers are unprotected, restarts and evictions go unnoticed, and the server cannot vote in a quorum", "+info"},
 		{withoutNames, "+sadd +srem +sscan +zrangebyscore +zremrangebyscore"},
 		{withoutRedisson, "+hscan"},
 	}
@@ -39,7 +40,7 @@ var (
 		{"", "+multi +exec +watch +unwatch +get +set +del +exists +pexpire +pttl +time"},
 		{"", "+ping"},
 		{"connections use an older protocol", "+hello"},
-		{"the server cannot vote in a quorum", "+info"},
+		{"evictions go unnoticed, and the server cannot vote in a quorum", "+info"},
 		{"Inspect fails", "+zrange +hgetall"},
 		{withoutNames, "+sadd +srem +sscan +zadd +zrangebyscore +zremrangebyscore"},
 		{withoutRedisson, "+hscan"},
@@ -118,8 +119,12 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 	if s.opts.Scan {
 		all = append(all, Right{Rule: "+scan", Without: withoutNames, Call: []string{"SCAN", "0"}})
 	}
-	if s.opts.Replicas != 0 {
-		all = append(all, Right{Rule: "+wait", Call: []string{"WAIT", "1", "1"}})
+	wait := Right{Rule: "+wait", Call: []string{"WAIT", "1", "1"}}
+	if s.waitsByDefault() {
+		wait.Without = withoutWait
+	}
+	if s.waitsByDefault() || s.replicas != nil {
+		all = append(all, wait)
 	}
 	if s.opts.Replicas == AllReplicas { // INFO counts the replicas
 		for i := range all {
@@ -137,6 +142,9 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 			all = append(all, Right{Rule: "+" + strings.ToLower(strings.Join(words, "|")), Call: words})
 		}
 		all = append(all, Right{Rule: "+asking", Without: "locks in a migrating slot cannot be renewed", Call: []string{"ASKING"}})
+		if s.waitsByDefault() {
+			all = append(all, Right{Rule: "+cluster|nodes", Without: "a replica that hangs stops locking for longer", Call: []string{"CLUSTER", "NODES"}})
+		}
 	}
 	return all
 }

@@ -50,7 +50,7 @@ var _ driver.Store = (*Plain)(nil)
 //
 // A [Store] never falls back to plain mode, because that would silently give up FIFO order.
 func NewPlain(client redis.UniversalClient, o Options) (*Plain, error) {
-	if o.Replicas != 0 {
+	if o.requiresReplicas() {
 		return nil, errors.New("plain mode cannot wait for replicas; unset Replicas, or use New")
 	}
 	o.Poll = true

@@ -16,6 +16,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
 // replicated starts a master and replicas that do not fail over on a slow machine. The clock is
@@ -247,7 +248,7 @@ func TestReplicasOptionWithoutReplicas(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	s := newStore(t, addr, Options{Replicas: 1})
-	wait, err := s.replicas.Prepare(ctx, s.client)
+	wait, err := s.guard(ctx, s.client, "lock:z", protocol.Grant)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -266,7 +267,7 @@ func TestReplicaOptionsAreValidated(t *testing.T) {
 	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 	defer client.Close()
 	known := func(context.Context) (int, error) { return 1, nil }
-	for _, o := range []Options{{Replicas: -2}, {KnownReplicas: known}, {Replicas: 2, KnownReplicas: known}} {
+	for _, o := range []Options{{Replicas: -3}, {Service: "locks"}, {Service: "locks", Sentinels: make([]*redis.SentinelClient, 1)}, {KnownReplicas: known}, {Replicas: 2, KnownReplicas: known}} {
 		if _, err := New(client, o); err == nil {
 			t.Errorf("%+v was taken", o)
 		}

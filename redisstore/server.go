@@ -14,6 +14,7 @@ import (
 type server struct {
 	acquires, releases, seals *batcher
 	backlog                   *batch.Backlog
+	guard                     failoverGuard
 }
 
 // serverFor returns the queues for the server of a lock name. If a cluster's lookup fails, the call
@@ -33,6 +34,7 @@ func (s *Store) serverOf(master *redis.Client) *server {
 	if !ok {
 		queues, _ = s.servers.LoadOrStore(addr, &server{
 			acquires: newBatcher(s.quit, s.sendAcquires), releases: newBatcher(s.quit, s.sendReleases), seals: newBatcher(s.quit, s.sendSeals), backlog: newBacklog(client),
+			guard: failoverGuard{asking: make(chan struct{}, 1)},
 		})
 	}
 	return queues.(*server)

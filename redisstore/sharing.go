@@ -44,18 +44,19 @@ func (s *Store) mayShare() bool {
 
 // acquireShared acquires the names with one script call, and reads their locks back.
 func (s *Store) acquireShared(ctx context.Context, batch []*request) {
-	behind, err := s.replicas.Prepare(ctx, s.client)
+	check, err := s.guard(ctx, s.client, batch[0].keys[protocol.LockKey], protocol.Grant)
 	if err != nil {
 		s.setResults(batch, protocol.Result{Err: err})
 		return
 	}
 	call := s.acquireCall(batch)
 	var locks *redis.SliceCmd
+	var receipt protocol.Receipt
 	fields, err := protocol.BatchAcquireScript.RunThen(ctx, s.client, true, func(pipe redis.Pipeliner) {
 		locks = pipe.MGet(ctx, call.Keys[:len(batch)]...)
-		behind.Add(ctx, pipe, s.client)
+		receipt = check.Add(ctx, pipe, s.client)
 	}, call.Keys, call.Args...)
-	s.setResults(batch, protocol.Result{Fields: fields, Err: err, Wait: behind})
+	s.setResults(batch, protocol.Result{Fields: fields, Err: err, Receipt: receipt})
 
 	failed, values := protocol.ServerCode(err) != "", locks.Val()
 	for i, r := range batch {

@@ -1,11 +1,14 @@
 // Package eviction decides whether a Redis server is likely to evict locks. The store and redlatch
-// doctor share this rule.
+// doctor share these rules.
 package eviction
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strconv"
+	"strings"
+	"sync/atomic"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
@@ -39,4 +42,55 @@ func Assess(field func(name string) string) (risk driver.Risk, reason string) {
 		return driver.RiskUnknown, ""
 	}
 	return driver.RiskLow, ""
+}
+
+// State describes a server that is full and evicts keys.
+type State struct {
+	Reason string
+
+	// SparesLocks means that the server evicts other keys first. Renewals keep a lock recently used,
+	// whereas nothing touches the record of a job.
+	SparesLocks bool
+}
+
+// enoughCandidates is how many keys an LRU policy must have to choose from, so that it spares a new one.
+const enoughCandidates = 1000
+
+// Evicting returns nil unless a server is full and has evicted keys. field reads info, the output of INFO.
+func Evicting(info string, field func(name string) string) *State {
+	number := func(name string) int64 {
+		n, _ := strconv.ParseInt(field(name), 10, 64) // a missing field is no reason to refuse
+		return n
+	}
+	risk, reason := Assess(field)
+	if risk != driver.RiskHigh || number("evicted_keys") == 0 || !NearLimit(number("used_memory"), number("maxmemory")) {
+		return nil
+	}
+	policy, candidates := field("maxmemory_policy"), 0
+	for line := range strings.Lines(info) {
+		var db, keys, volatile int
+		if _, err := fmt.Sscanf(line, "db%d:keys=%d,expires=%d", &db, &keys, &volatile); err != nil {
+			continue
+		}
+		if strings.HasPrefix(policy, "volatile-") {
+			keys = volatile
+		}
+		candidates += keys
+	}
+	return &State{Reason: reason, SparesLocks: strings.HasSuffix(policy, "-lru") && candidates >= enoughCandidates}
+}
+
+type acceptKey struct{}
+
+// Accept returns a context for a claim that an evicting server must not refuse, until end is called. A
+// hold inherits the values of its context, so the exception must end with the acquisition.
+func Accept(ctx context.Context) (_ context.Context, end func()) {
+	ended := new(atomic.Bool)
+	return context.WithValue(ctx, acceptKey{}, ended), func() { ended.Store(true) }
+}
+
+// Accepted reports whether [Accept] applies to ctx.
+func Accepted(ctx context.Context) bool {
+	ended, ok := ctx.Value(acceptKey{}).(*atomic.Bool)
+	return ok && !ended.Load()
 }

@@ -61,8 +61,9 @@ func TestAmbiguousGrantIsConfirmed(t *testing.T) {
 		"another ticket":   {1, func(*lines.Book, *lines.Claim) {}},
 		"new subscription": {2, func(b *lines.Book, _ *lines.Claim) { b.Subscribed(func(string) bool { return true }, 5*second) }},
 		"on a strict store": {2, func(b *lines.Book, k *lines.Claim) {
-			b.Unsure = true
-			b.Learn(k, claim("a"), waiting(2, 3*second), 3*second)
+			a := waiting(2, 3*second)
+			a.Unsure = true
+			b.Learn(k, claim("a"), a, 3*second)
 		}},
 		"response from another server": {2, func(b *lines.Book, k *lines.Claim) {
 			a := waiting(2, 3*second)

@@ -22,7 +22,7 @@ type Conn struct {
 
 	// For diagnostics. The root module cannot name the clients' types.
 	Client    any   // a redis.UniversalClient, *pgxpool.Pool, *sql.DB or *clientv3.Client; otherwise nil
-	Sentinels any   // a []*redis.SentinelClient, which is empty without replicas=all
+	Sentinels any   // a []*redis.SentinelClient, which is empty without Sentinel
 	LoginErr  error // why the initial etcd login failed
 
 	closeOnce sync.Once

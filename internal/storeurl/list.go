@@ -71,7 +71,7 @@ func (u URL) checkMember() error {
 	switch {
 	case u.Kind != Redis:
 		return fmt.Errorf("each URL in a list must name a single Redis server, such as redis://HOST; %s: is not allowed", u.Scheme)
-	case u.Replicas != 0:
+	case u.RequiresReplicas():
 		return errRedlockReplicas
 	}
 	return nil

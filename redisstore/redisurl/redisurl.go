@@ -31,7 +31,7 @@ func open(_ context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, er
 	budget := budgetFor(u)
 	options := redisstore.Options{
 		Prefix: u.Prefix, NoPrefix: u.HasPrefix && u.Prefix == "", KeyTemplate: u.KeyTemplate,
-		Replicas: u.Replicas, KnownReplicas: c.known,
+		Replicas: u.Replicas, KnownReplicas: c.known, Sentinels: c.sentinels, Service: u.Service, AcceptEviction: u.AcceptEviction,
 		Poll: budget.poll, SlotSubscriptions: budget.slotSubscriptions,
 	}
 	o.Configure(&options)
@@ -60,6 +60,7 @@ func openRedlock(ctx context.Context, u storeurl.URL, o opener.Options) (_ *open
 	}()
 	var members []quorum.Member
 	for _, server := range u.Servers() {
+		server.Replicas = storeurl.NoReplicas // a majority of the servers protects the lock
 		conn, err := open(ctx, server, o)
 		if err != nil {
 			return nil, err

@@ -50,7 +50,7 @@ var hazardMutants = []Mutant{
 	// the alternative.
 	{
 		Name: "an acquisition succeeds with too few replicas",
-		File: "redisstore/internal/protocol/replicas.go", Func: "ReplicaWait.Confirmed",
+		File: "redisstore/internal/protocol/replicas.go", Func: "Replicas.confirm",
 		Old: "need == 0 || have < need {", New: "need == 0 {",
 		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge|TestReplicasOptionWithoutReplicas|TestDisconnectedReplicasAreRequired",
 	},

@@ -108,7 +108,7 @@ func (p *process) applyReply(k *lines.Claim, c lease.Claim, asked lease.Instant,
 		p.missed(sub)
 	}
 	return p.book.Learn(k, c, lines.Answer{
-		Standing: standing(r, asked), Foreign: foreign(r), Told: r.Here > 0 && sub == p.sub,
+		Standing: standing(r, asked), Foreign: foreign(r), Told: r.Here > 0 && sub == p.sub, Unsure: p.w.plan.strict,
 	}, p.clock())
 }
 

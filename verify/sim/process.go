@@ -51,7 +51,7 @@ func newProcess(w *world, number, incarnation int) *process {
 		polls: w.chance(w.plan.polls), channel: fmt.Sprintf("c%d.%d", number, incarnation),
 		waiters: make(map[*lines.Claim]*waiter), dropped: -int64(time.Minute),
 	}
-	p.book = lines.Book{Wake: p.wake, Changed: func(string) {}, Random: w.rand.Int64N, Unsure: w.plan.strict}
+	p.book = lines.Book{Wake: p.wake, Changed: func(string) {}, Random: w.rand.Int64N}
 	for i := range w.plan.workers {
 		p.workers = append(p.workers, newWorker(p, i))
 	}

@@ -30,6 +30,14 @@ type ClientKind struct {
 	ResentAfter time.Duration
 }
 
+// ReadTimeout returns the read timeout of a client of one server, or 0 if it is unknown.
+func (k ClientKind) ReadTimeout() time.Duration {
+	if k.Single == nil {
+		return 0
+	}
+	return k.Single.Options().ReadTimeout
+}
+
 // NeverResent is the value of [ClientKind].ResentAfter for a client with retries disabled.
 const NeverResent = time.Hour
 

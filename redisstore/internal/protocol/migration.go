@@ -28,9 +28,9 @@ func (s Scripts) renewMigrating(ctx context.Context, r Renewal) Result {
 
 // renewKeys runs the script of renewMigrating on the node that has the keys.
 func (s Scripts) renewKeys(ctx context.Context, keys []string, args []any) Result {
-	result := s.RunAll(ctx, AloneScript, false, []Call{{keys, args}})[0]
+	result := s.RunAll(ctx, AloneScript, Extension, []Call{{keys, args}})[0]
 	addr, redirected := redis.IsAskError(result.Err)
-	if !redirected || s.Replicas == nil {
+	if !redirected { // without a check, go-redis has followed any redirect
 		return result
 	}
 	// WAIT needs the script's connection, so go-redis cannot follow the redirect for us.
@@ -55,15 +55,15 @@ func masterAt(ctx context.Context, cluster *redis.ClusterClient, addr string) *r
 
 // renewImporting renews a lock on the node that imports its slot, and waits for that node's replicas.
 func (s Scripts) renewImporting(ctx context.Context, node *redis.Client, keys []string, args []any) Result {
-	wait, err := s.Replicas.Prepare(ctx, node)
+	check, err := s.Guard.Prepare(ctx, node, keys[0], Extension)
 	if err != nil {
 		return Result{Err: err}
 	}
 	pipe := node.Pipeline()
 	pipe.Do(ctx, "asking")
 	cmd := pipe.Eval(ctx, AloneScript.Text, keys, args...)
-	wait.Add(ctx, pipe, node)
+	receipt := check.Add(ctx, pipe, node)
 	_, err = pipe.Exec(ctx)
 	fields, err := AloneScript.pipelineResult(cmd, err)
-	return Result{Fields: fields, Err: err, Wait: wait}
+	return Result{Fields: fields, Err: err, Receipt: receipt}
 }

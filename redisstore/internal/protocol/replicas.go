@@ -3,8 +3,6 @@ package protocol
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -14,14 +12,9 @@ import (
 // AllReplicas is the value of [Replicas].Want that waits for every replica.
 const AllReplicas = -1
 
-// Replicas makes a write count only after replicas acknowledge it. A nil value waits for none.
+// Replicas makes a write count only after a number of replicas acknowledge it.
 //
-// WAIT covers the writes of its connection, so it follows the script in the same pipeline. It does
-// not block inside a script or MULTI. Since Redis 7.2 it succeeds on a connection that has written
-// nothing, so a script that reports "held" always writes; see extend in scripts/shares.lua.
-//
-// Waiting for one of two replicas is not enough: a failover may promote the other, which allows two
-// holders.
+// Only waiting for all of them covers every failover, because any replica may be promoted.
 type Replicas struct {
 	Want       int                                // AllReplicas or a count
 	Known      func(context.Context) (int, error) // counts them, including disconnected ones; may be nil
@@ -36,79 +29,44 @@ type Replicas struct {
 	counted  time.Time
 }
 
-const (
-	countTimeout   = 10 * time.Second // for a call of Known in the background
-	maxReplicaWait = time.Second      // the longest wait for replicas in one call
-)
+// countTimeout limits a call of Known in the background.
+const countTimeout = 10 * time.Second
 
-// ReplicaWait is the WAIT that follows a script in its pipeline. A nil value does nothing.
-type ReplicaWait struct {
-	r    *Replicas
-	need int
-
-	waited *redis.IntCmd
-	info   *redis.StringCmd
-}
-
-// Prepare prepares the WAIT for the next script.
-func (r *Replicas) Prepare(ctx context.Context, client Conn) (*ReplicaWait, error) {
-	if r == nil {
-		return nil, nil
-	}
+// Guard is the [Guard] that checks every write.
+func (r *Replicas) Guard(ctx context.Context, client Conn, _ string, _ Write) (Check, error) {
 	if err := r.count(ctx, client); err != nil {
 		return nil, err
 	}
-	return &ReplicaWait{r: r, need: r.needed()}, nil
+	return r.check, nil
 }
 
-// Add queues the WAIT in pipe, which belongs to client.
-func (b *ReplicaWait) Add(ctx context.Context, pipe redis.Pipeliner, client Conn) {
-	if b == nil {
-		return
+// check is the [Check] of a write.
+func (r *Replicas) check(ctx context.Context, pipe redis.Pipeliner, client Conn) Receipt {
+	waited := QueueWait(ctx, pipe, client, r.needed(), r.ReadTimeout)
+	var info *redis.StringCmd
+	if r.Want == AllReplicas {
+		info = pipe.Info(ctx, "replication")
 	}
-	b.waited = redis.NewIntCmd(ctx, "wait", b.need, b.r.waitTimeout(ctx, client).Milliseconds())
-	_ = pipe.Process(ctx, b.waited) // the command records any error
-	if b.r.Want == AllReplicas {
-		b.info = pipe.Info(ctx, "replication")
-	}
+	return func() error { return r.confirm(waited, info) }
 }
 
-// Confirmed returns nil if enough replicas acknowledged the write. It recounts them, because one
-// may have been added.
-func (b *ReplicaWait) Confirmed() error {
-	if b == nil {
-		return nil
-	}
-	if err := b.waited.Err(); err != nil {
+// confirm returns nil if enough replicas acknowledged the write. With info, it recounts them, because
+// one may have been added.
+func (r *Replicas) confirm(waited *redis.IntCmd, info *redis.StringCmd) error {
+	if err := waited.Err(); err != nil {
 		return err
 	}
-	if b.info != nil {
-		if err := b.info.Err(); err != nil {
+	if info != nil {
+		if err := info.Err(); err != nil {
 			return err
 		}
-		b.r.saw(b.info.Val())
+		r.saw(info.Val())
 	}
-	need := b.r.needed()
-	if have := int(b.waited.Val()); need == 0 || have < need {
-		return b.r.TooFew(have, need)
+	need := r.needed()
+	if have := int(waited.Val()); need == 0 || have < need {
+		return r.TooFew(have, need)
 	}
 	return nil
-}
-
-// waitTimeout returns the timeout for WAIT. It is shorter than the deadline and the read timeout, so
-// that missing replicas do not look like an unresponsive server. It is never 0, which means forever.
-func (r *Replicas) waitTimeout(ctx context.Context, client Conn) time.Duration {
-	d, read := maxReplicaWait, r.ReadTimeout
-	if node, ok := client.(*redis.Client); ok {
-		read = node.Options().ReadTimeout
-	}
-	if read > 0 {
-		d = min(d, read/2)
-	}
-	if deadline, ok := ctx.Deadline(); ok {
-		d = min(d, time.Until(deadline)*3/4) // leaves a quarter of the time for the response
-	}
-	return max(d, time.Millisecond)
 }
 
 // count updates the replica count for AllReplicas. Only the first call waits for the sentinels, so
@@ -164,7 +122,7 @@ func (r *Replicas) expect(n int) {
 // saw records the output of INFO replication. Without Known, a disconnected replica still
 // counts, because it may return as the master.
 func (r *Replicas) saw(info string) {
-	n := connected(info)
+	n := len(ParseReplication(info).Replicas)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -172,21 +130,6 @@ func (r *Replicas) saw(info string) {
 		n = max(n, r.most)
 	}
 	r.most = n
-}
-
-// connected counts the replicas in INFO replication. It skips backups (redis-cli --rdb), which have
-// port=0.
-func connected(info string) (n int) {
-	for line := range strings.Lines(info) {
-		name, about, _ := strings.Cut(strings.TrimSpace(line), ":")
-		if number, ok := strings.CutPrefix(name, "slave"); !ok || strings.Trim(number, "0123456789") != "" {
-			continue
-		}
-		if fields := strings.Split(about, ","); !slices.Contains(fields, "port=0") {
-			n++
-		}
-	}
-	return n
 }
 
 // needed returns how many replicas must acknowledge a write. Callers must treat 0 as a failure,

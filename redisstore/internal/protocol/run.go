@@ -125,15 +125,15 @@ type Call struct {
 
 // A Result is the response to a [Call].
 type Result struct {
-	Fields []any
-	Err    error
-	Wait   *ReplicaWait // the WAIT that followed it
+	Fields  []any
+	Err     error
+	Receipt Receipt // of the check that followed it
 }
 
 // runAll runs the script for each call in one pipeline and returns a result per call. If the server
 // lacks the script, the second attempt sends its text with the first call only. The third sends it
 // with every call, for a pipeline that reaches several servers.
-func (s Script) runAll(ctx context.Context, c Conn, r *Replicas, once bool, calls []Call) []Result {
+func (s Script) runAll(ctx context.Context, c Conn, check Check, once bool, calls []Call) []Result {
 	all := make([]Result, len(calls))
 	todo := make([]int, len(calls))
 	for i := range todo {
@@ -146,7 +146,6 @@ func (s Script) runAll(ctx context.Context, c Conn, r *Replicas, once bool, call
 		attempts
 	)
 	for attempt := range attempts {
-		behind, err := r.Prepare(ctx, c)
 		pipe := c.Pipeline()
 		cmds := make([]*redis.Cmd, len(todo))
 		for n, i := range todo {
@@ -157,14 +156,12 @@ func (s Script) runAll(ctx context.Context, c Conn, r *Replicas, once bool, call
 			}
 			cmds[n] = process(ctx, pipe, once, evalOf(ctx, command, body, calls[i].Keys, calls[i].Args))
 		}
-		if err == nil {
-			behind.Add(ctx, pipe, c)
-			_, err = pipe.Exec(ctx)
-		}
+		receipt := check.Add(ctx, pipe, c)
+		_, err := pipe.Exec(ctx)
 		var again []int
 		for n, i := range todo {
 			fields, err := s.pipelineResult(cmds[n], err)
-			all[i] = Result{Fields: fields, Err: err, Wait: behind}
+			all[i] = Result{Fields: fields, Err: err, Receipt: receipt}
 			if err != nil && strings.HasPrefix(ServerCode(all[todo[0]].Err), ProtocolError) {
 				all[i].Err = all[todo[0]].Err // the server closed the connection after that error
 			}

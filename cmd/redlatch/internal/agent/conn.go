@@ -103,9 +103,6 @@ func (c *conn) dispatch(ctx context.Context, call call, r any) error {
 	if s == nil {
 		return invalidf("the first request must be hello")
 	}
-	if s.OnRequest != nil {
-		s.OnRequest()
-	}
 	return r.(operation).start(ctx, s, call)
 }
 

@@ -52,7 +52,7 @@ func (a *App) complete(args []string, word string, find nameFinder) ([]string, c
 		return nil, cobra.ShellCompDirectiveDefault
 	}
 	quiet := *a
-	quiet.Console, quiet.CreatesNoDirectory, quiet.IgnoreEviction = console.New(io.Discard, io.Discard), true, true
+	quiet.Console, quiet.CreatesNoDirectory = console.New(io.Discard, io.Discard), true
 	var names []string
 	_ = quiet.Query(completionTimeout, func(ctx context.Context, locks *redlatch.Locker, _ string) error {
 		names = find(ctx, locks, word)

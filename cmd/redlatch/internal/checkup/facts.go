@@ -26,7 +26,7 @@ type Requirements struct {
 	TLS   bool          // the URL selects TLS
 	Watch time.Duration // how long to sample the clock
 
-	Replicas int  // how many must acknowledge a lock, or redisstore.AllReplicas
+	Replicas int  // as in redisstore.Options
 	Sentinel bool // the master is found through Sentinels
 	Cluster  bool // the server is a master in a cluster
 
@@ -77,6 +77,7 @@ type Facts struct {
 	Scripts        error // why scripts cannot run
 	ScriptsOverlap bool  // tested only on Garnet
 	Transactions   error
+	Wait           error // why WAIT fails
 
 	PubSub       pubsub
 	Sentinels    int64 // subscribers of the Sentinels' hello channel
@@ -139,6 +140,7 @@ func Gather(ctx context.Context, s Server) *Facts {
 	}
 	configErr := f.config(ctx, s.Client)
 	f.methods(ctx, s.Client, s.Rights)
+	f.Wait = s.Client.Do(ctx, "wait", 0, 1).Err()
 	f.Grants = gatherGrants(ctx, s.Client, s.Rights)
 	f.Grants.Managed = f.Grants.Managed || disabled(configErr)
 	if !s.Requirements.Cluster { // one master serves only some names; see Lock and Shards

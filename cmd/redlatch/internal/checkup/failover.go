@@ -3,6 +3,8 @@ package checkup
 import (
 	"fmt"
 	"time"
+
+	"github.com/redlatch/redlatch/redisstore"
 )
 
 const (
@@ -47,14 +49,24 @@ func ttlFix(ttl time.Duration) string {
 	return fmt.Sprintf("set ttl=%.0fs in the URL, and use no shorter --ttl", ttl.Seconds())
 }
 
-// checkWaits warns if a failover can lose a lock because locks do not wait for replicas. replicas is
-// their number for each master.
-func checkWaits(what string, replicas int64, t Requirements) Finding {
-	if t.Replicas == 0 {
-		return warn(t.replicasFix(replicas)+"; or use "+t.scheme("redlock", "")+"; or check fences at the protected resource",
-			"%s, but locks wait for none: after a failover, a lock can have two holders", what)
+// requiresReplicas reports whether the URL replaces the default rule with a number of replicas.
+func (t Requirements) requiresReplicas() bool {
+	return t.Replicas > 0 || t.Replicas == redisstore.AllReplicas
+}
+
+// checkWaits warns if a failover can lose a lock because the URL keeps locks from waiting for replicas.
+func checkWaits(what string, t Requirements) Finding {
+	const unprotected = "%s, but locks wait for none: after a failover, a lock can have two holders"
+	const alternative = "; or check fences at the protected resource"
+	switch {
+	case t.requiresReplicas():
+		return ok("%s, and locks wait for them", what)
+	case t.Plain:
+		return warn("allow scripts, and remove plain=true"+alternative, unprotected, what)
+	case t.Replicas == redisstore.NoReplicas:
+		return warn("remove replicas=0"+alternative, unprotected, what)
 	}
-	return ok("%s, and locks wait for them", what)
+	return ok("%s, and the URL lets locks wait for one", what)
 }
 
 // replicasFix returns the instruction that makes locks wait for replicas, with its cost.
@@ -69,9 +81,6 @@ func (t Requirements) replicasFix(replicas int64) string {
 	fix += " in the URL (locks then fail while a replica is down, but other writes do not)"
 	if t.Sentinel {
 		fix += ", and run doctor again to check the TTL"
-	}
-	if t.Plain {
-		fix = "allow scripts, remove plain=true, and " + fix
 	}
 	if t.Cluster {
 		fix = fmt.Sprintf("make sure that each master's number of replicas is %d, and %s", replicas, fix)

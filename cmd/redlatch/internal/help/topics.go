@@ -78,9 +78,11 @@ For Redis:
   db=N                 use database N
   dial_timeout=DUR     limit one connection attempt to DUR
   max_connections=N    open at most N connections to each server
-  replicas=all         wait until all replicas have a lock, so that a failover
-                       cannot lose it; add ttl=60s, and check it with doctor;
+  replicas=all         wait for every replica, even one that is down, instead of
+                       one that works; add ttl=60s, and check it with doctor;
                        without Sentinel, give their number
+  replicas=0           wait for none, although a failover can then lose a lock
+  eviction=accept      lock on a full server, although it can evict the lock
   master=NAME          Sentinel: the SERVICE, if it is not in the path
   sentinel_username=NAME
   sentinel_password_file=FILE

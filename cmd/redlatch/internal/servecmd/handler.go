@@ -8,6 +8,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/dashboard"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/metrics"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+	"github.com/redlatch/redlatch/driver"
 )
 
 func (s *server) handler() http.Handler {
@@ -46,6 +47,6 @@ func (s *server) snapshot() *snapshot.Snapshot {
 		return nil
 	}
 	current := *cached
-	current.Eviction = s.store.Eviction.Latest()
+	current.Eviction, _ = s.eviction.Load().([]driver.Eviction)
 	return &current
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -16,6 +17,10 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/stores"
 )
 
 // shutdownTimeout is how long requests in flight may continue after a signal.
@@ -28,6 +33,8 @@ type server struct {
 	store *app.Store
 	locks *redlatch.Locker
 	cache *snapshot.Cache
+
+	eviction atomic.Value // a []driver.Eviction, after the first check of a store that can evict locks
 
 	pausing sync.Mutex // lets the second of two operators see the pause of the first
 }
@@ -76,6 +83,7 @@ func (s *server) serve(ctx context.Context) error {
 	refreshing, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	background.Go(func() { s.cache.Run(refreshing) })
+	background.Go(func() { s.monitorEviction(ctx) })
 
 	web := access.NewServer(s.handler())
 	defer shutdown(web)
@@ -87,6 +95,24 @@ func (s *server) serve(ctx context.Context) error {
 		return err
 	case <-ctx.Done():
 		return nil
+	}
+}
+
+// monitorEviction checks every server until ctx ends, if the store can evict locks. It is apart from
+// the cache, which a server that hangs must not delay.
+func (s *server) monitorEviction(ctx context.Context) {
+	opened, hasURL := s.store.Store.(*stores.Store)
+	if !hasURL {
+		return
+	}
+	store, canEvict := opened.Store.(driver.EvictionReporter)
+	for canEvict {
+		query, cancel := context.WithTimeout(ctx, lease.CallTimeout)
+		s.eviction.Store(store.Eviction(query))
+		cancel()
+		if !elapsed.Pause(ctx, s.o.refresh) {
+			return
+		}
 	}
 }
 

@@ -1,0 +1,99 @@
+//go:build unix && proof
+
+package redisstore
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Every lock that is granted during a planned failover must exist on the new master. New Stores, which
+// never saw the replica, take part too.
+func TestPlannedFailoverLosesNoLock(t *testing.T) {
+	for _, c := range []struct{ replicas, listed int }{{1, 3}, {2, 3}, {1, 1}, {1, 0}} {
+		t.Run(fmt.Sprintf("%d replicas, %d Sentinels listed", c.replicas, c.listed), func(t *testing.T) {
+			t.Parallel()
+			r := watchedBySentinels(t, c.replicas, 3)
+			r.Sentinels[0], r.Sentinels[2] = r.Sentinels[2], r.Sentinels[0]
+			running := throughSentinels(t, r, c.listed)
+			r.Sentinels[0], r.Sentinels[2] = r.Sentinels[2], r.Sentinels[0] // an unlisted Sentinel leads
+			acquire(t, running, "first")
+			moved := make(chan struct{})
+			go func() {
+				defer close(moved)
+				r.Moved(r.FailOver())
+			}()
+			var granted []string
+			for after := 0; after < 5; time.Sleep(20 * time.Millisecond) {
+				s, name := running, ownName()
+				if c.listed > 0 && len(granted)%2 == 1 {
+					s = throughSentinels(t, r, c.listed)
+				}
+				if st, err := s.Join(t.Context(), name, claim(long)); err != nil || st.State != lease.Held {
+					continue
+				}
+				granted = append(granted, name)
+				select {
+				case <-moved:
+					after++
+				default:
+				}
+			}
+			for _, name := range granted {
+				if mustDo(t, r.Master(), "GET", "lock:"+name) == nil {
+					t.Errorf("the new master lacks one of %d locks", len(granted))
+				}
+			}
+		})
+	}
+}
+
+// A Sentinel beside a master that is cut off also reports the replica as failed.
+func TestSentinelInAMinorityExcusesNoReplica(t *testing.T) {
+	t.Parallel()
+	r := watchedBySentinels(t, 1, 3)
+	s := throughSentinels(t, r, 3)
+	held := acquire(t, s, "held")
+	for _, server := range []*servertest.RedisServer{r.Nodes[1], r.Sentinels[1], r.Sentinels[2]} {
+		server.Stop()
+	}
+	mustDo(t, r.Sentinels[0], "SENTINEL", "SET", servertest.Service, "down-after-milliseconds", "2000")
+	eventually(t, "the replica's failure", func() bool {
+		return querySentinel(t.Context(), s.opts.Sentinels[0], servertest.Service).replicas == 0
+	})
+	wantUnconfirmed(t, s, held, "cut off")
+
+	r.Sentinels[1].Continue()
+	wantWrites(t, s, held)
+}
+
+func TestClusterExcusesAReplicaOnlyAfterItHasFailed(t *testing.T) {
+	t.Parallel()
+	config := servertest.ClusterConfig{NodeTimeout: time.Hour, Redis: servertest.RedisConfig{Args: []string{"--repl-timeout", "3600"}}}
+	cluster := servertest.Cluster(t, config)
+	s := clusterStore(t, cluster, Options{Prefix: "{lock}:"}) // one master has every name
+	master := cluster.Master("lock")
+	var replica *servertest.RedisServer
+	acquire(t, s, "stream") // a replica can acknowledge only a stream that has begun
+	eventually(t, "the replica", func() bool { return len(replicationOf(t, master).Working()) == 1 })
+	for _, node := range cluster.Nodes {
+		if node.Addr() == replicationOf(t, master).Working()[0] {
+			replica = node
+		}
+	}
+	expireSurvey(s)
+	held := acquire(t, s, "held")
+	replica.Stop()
+	wantUnconfirmed(t, s, held, replica.Addr())
+
+	for _, node := range cluster.Nodes {
+		if node != replica {
+			mustDo(t, node, "CONFIG", "SET", "cluster-node-timeout", "3000")
+		}
+	}
+	wantWrites(t, s, held)
+}
