@@ -24,13 +24,14 @@ _rejected: set[type] = set()
 def can_read_many(cache: object, get: object) -> bool:
     """Report whether get is the unchanged method of a client that can combine reads."""
     client = getattr(get, "__self__", None)
-    hides_rejections = getattr(client, "_ignore_exceptions", False)  # an option of django-redis
-    inner_class = getattr(client, "_client_cls", type(client))  # its option CLIENT_CLASS
-    is_known = type(client).__module__ in _MODULES and inner_class.__module__ in _MODULES
-    is_patched = _is_patched(client, get, getattr(client, "get", None))  # Django's aget calls get
+    kind = type(client)
+    inner_class = getattr(client, "_client_cls", kind)  # the option CLIENT_CLASS of django-redis
+    is_known = kind.__module__ in _MODULES and inner_class.__module__ in _MODULES
+    hides_rejections = getattr(client, "_ignore_exceptions", False)  # also one of its options
     wrapper_has_mget = cache is not client and hasattr(type(cache), "mget")
-    is_unchanged = is_known and not is_patched and not wrapper_has_mget
-    return is_unchanged and not hides_rejections and type(client) not in _rejected
+    if not is_known or hides_rejections or wrapper_has_mget or kind in _rejected:
+        return False
+    return not _is_patched(client, get, getattr(client, "get", None))  # Django's aget calls get
 
 
 def stop_if_rejected(get: object, error: Exception) -> bool:
@@ -58,10 +59,10 @@ def new_pipeline(get: object, set_: object) -> Any:
 
 def _is_patched(client: object, *methods: object) -> bool:
     """Report whether one of the methods comes from another library than the client."""
-    library = type(client).__module__.partition(".")[0]
+    library = type(client).__module__.partition(".")[0] + "."
     for method in methods:
         # Unlike __module__, the globals are not copied by functools.wraps.
         origin = getattr(method, "__globals__", {}).get("__name__", "")
-        if origin.partition(".")[0] != library:
+        if not origin.startswith(library):
             return True
     return False
