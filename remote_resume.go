@@ -73,6 +73,7 @@ func (r *request) renewToken(token lease.Token) (st lease.Standing, err error) {
 	case e != nil && !sameOwner(*e, token):
 		return st, &LostError{Name: name, Loss: lossOf(lease.Standing{Holder: e.Holder()}, token.ID)}
 	}
+	r.resumesShare = shared
 	sent := elapsed.Now()
 	out := r.l.store.Renew(ctx, []driver.Ref{{Name: r.name, Token: token, TTL: r.o.TTL}})[0]
 	switch {

@@ -104,6 +104,10 @@ type Ref struct {
 	Token lease.Token // its ID and ticket identify the claim, held or waiting
 	TTL   time.Duration
 	Fence uint64 // if the claim is held, raises the lock's last ticket to at least this; used by quorums
+
+	// Proof, unless it is zero, lets the store write the hold again if it has restarted without it.
+	// The store must know that it has not granted the name or ended the hold since it started.
+	Proof lease.Proof
 }
 
 // Outcome is the result for one Ref. If Err is nil, State is Held, Waiting or Gone. For Gone,

@@ -13,6 +13,7 @@ type Terms struct {
 	Drift      time.Duration // allowance for clock drift, in addition to [Drift]
 	NoRenew    bool
 	Seals      bool // the release may leave a seal, so MaxHold does not limit the lease
+	Shared     bool // a read lock or a permit, which has no [Proof]
 }
 
 // Drift returns how much a holder subtracts from a lease of ttl because its clock and the store's
@@ -32,6 +33,7 @@ type Keeper struct {
 	start Instant // when the hold began
 	acked Instant // when the latest acknowledged call was sent
 	until Instant // when trust ends
+	lasts Instant // when the acknowledged lease expires
 	ends  Instant // when the lease expires if every call sent was applied
 	next  Instant // the next renewal
 	plan  Instant // next, ignoring retries
@@ -197,6 +199,22 @@ func (k *Keeper) Late(now Instant) bool {
 // Until returns when trust ends.
 func (k *Keeper) Until() Instant { return k.until }
 
+// Proof describes the lease that a store has acknowledged for an exclusive hold. A store that has lost
+// the hold in a restart may write it again until Expires. The zero value does not permit that.
+type Proof struct {
+	Acked   Instant // when the latest acknowledged call was sent
+	Expires Instant // when the lease expires, counted from the sending of its call
+	NoRenew bool
+}
+
+// Proof returns the hold's Proof.
+func (k *Keeper) Proof() Proof {
+	if k.terms.Shared {
+		return Proof{}
+	}
+	return Proof{Acked: k.acked, Expires: k.lasts, NoRenew: k.terms.NoRenew}
+}
+
 // Ends returns when the lease expires in the store at the latest, even if unacknowledged calls were
 // applied. A release need not be retried after that.
 func (k *Keeper) Ends() Instant { return max(k.ends, k.until.Add(Drift(k.terms.TTL))) }
@@ -250,6 +268,7 @@ func (k *Keeper) coversMaxHold() bool { return k.stop().Add(-overtime/2) >= k.ma
 func (k *Keeper) trust(sentAt Instant, lease time.Duration) {
 	usable := k.terms.usable(lease)
 	k.until = max(k.until, sentAt.Add(usable))
+	k.lasts = max(k.lasts, sentAt.Add(lease))
 	if sentAt < k.acked {
 		return // a reordered response does not change the schedule
 	}

@@ -340,3 +340,19 @@ func TestLeaseIsNotHandedOffWhileItsRenewalIsFailing(t *testing.T) {
 		t.Error("the lease was not handed off after the retry had succeeded")
 	}
 }
+
+func TestProofIsTheAcknowledgedLease(t *testing.T) {
+	const ttl, renewedAt = 30 * time.Second, Instant(10 * time.Second)
+	k := Keep(Terms{TTL: ttl}, 0, ttl)
+	k.Sent(renewedAt)
+	if got, want := k.Proof(), (Proof{Expires: Instant(ttl)}); got != want {
+		t.Errorf("during a renewal: %+v, want %+v", got, want)
+	}
+	k.Renewed(renewedAt.Add(time.Second), renewedAt, ttl)
+	if got, want := k.Proof(), (Proof{Acked: renewedAt, Expires: renewedAt.Add(ttl)}); got != want {
+		t.Errorf("after it: %+v, want %+v", got, want)
+	}
+	if got := Keep(Terms{TTL: ttl, Shared: true}, 0, ttl).Proof(); got != (Proof{}) {
+		t.Errorf("a share has the proof %+v", got)
+	}
+}

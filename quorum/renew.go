@@ -100,6 +100,7 @@ func (s *Store) renewAt(i int, refs []driver.Ref) []driver.Outcome {
 	for j, ref := range refs {
 		memberRefs[j] = ref
 		memberRefs[j].Token = s.tokenAt(i, ref.Name, ref.Token)
+		memberRefs[j].Proof = lease.Proof{} // only a majority can justify a restore; see restore.go
 	}
 	var out []driver.Outcome
 	err := m.call(s.ctx, func(ctx context.Context) error {
@@ -169,6 +170,7 @@ func (s *Store) renewFound(i int, ref driver.Ref, gone driver.Outcome) driver.Ou
 			continue
 		}
 		ref.Token = lease.Token{ID: e.ID, Ticket: e.Ticket, Owner: e.Owner}
+		ref.Proof = lease.Proof{}
 		out := gone
 		out.Err = m.call(s.ctx, func(ctx context.Context) error {
 			out = m.Store.Renew(ctx, []driver.Ref{ref})[0]

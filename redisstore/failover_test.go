@@ -66,6 +66,7 @@ func TestRestartNotifiesAllHolders(t *testing.T) {
 	all := told(t, s)
 	join(t, s, "x", claim(time.Hour), lease.Held)
 	known(t, s)
+	eventually(t, "a subscription", func() bool { return s.subscriber.subscription().id > 0 })
 	mustDo(t, server, "CLIENT", "KILL", "TYPE", "pubsub")
 	eventually(t, "a new subscription", func() bool { return s.subscriber.subscription().id > 1 })
 	select {

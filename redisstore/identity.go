@@ -2,23 +2,38 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/bound"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
-// identity detects a restart or failover, so that holders and waiters check their claims without
-// waiting for the next renewal.
+// identity detects a restart or failover of one server, so that holders and waiters check their claims
+// without waiting for the next renewal.
 type identity struct {
+	s      *Store
+	server protocol.Conn
+
+	disconnected atomic.Bool  // a connection has failed since the last response to a query
+	graceEnd     atomic.Int64 // a lease.Instant, before which the Store does not acquire; see restart.go
+
 	mu       sync.Mutex
 	node     string // the last run_id seen, or ""
 	checking bool
 	denied   bool // the user has no permission for INFO
 	failed   bool // the last query failed
 }
+
+// clusterStartDelay is how long a Cluster's master rejects commands after it has started.
+const clusterStartDelay = 2 * time.Second
 
 // missed reports whether the last query failed, so that a change may have gone unnoticed.
 func (i *identity) missed() bool {
@@ -28,42 +43,81 @@ func (i *identity) missed() bool {
 	return i.failed
 }
 
-// checkIdentity queries the server's run_id in the background, unless a query is in flight.
-func (s *Store) checkIdentity() {
-	s.identity.mu.Lock()
-	defer s.identity.mu.Unlock()
+// check queries the server's run_id in the background, unless such a query is in flight.
+func (i *identity) check() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
 
-	if !s.identity.checking && !s.identity.denied {
-		s.identity.checking = true
-		s.spawn(s.queryRunID)
-	}
-}
-
-func (s *Store) queryRunID() {
-	ctx, cancel := context.WithTimeout(context.Background(), lease.CallTimeout)
-	defer cancel()
-	// On error, info is empty.
-	info, err := bound.Call(ctx, func() (string, error) { return s.client.Info(ctx, "server").Result() })
-	s.identity.mu.Lock()
-	s.identity.denied, s.identity.failed = protocol.ServerCode(err) == "NOPERM", err != nil
-	s.identity.mu.Unlock()
-	if !s.recordRunID(infoField(info, "run_id")) {
+	if i.checking || i.denied {
 		return
 	}
-	s.Tell(driver.Notice{})
-	s.subscriber.pollAll()
+	i.checking = true
+	i.s.spawn(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), lease.CallTimeout)
+		defer cancel()
+		if errors.Is(i.query(ctx), redis.ErrClosed) {
+			i.s.restarts.masters.Delete(i.server) // it has left its Cluster
+		}
+		i.mu.Lock()
+		defer i.mu.Unlock()
+		i.checking = false
+	})
 }
 
-// recordRunID records the run_id and reports whether it changed.
-func (s *Store) recordRunID(node string) (other bool) {
-	s.identity.mu.Lock()
-	defer s.identity.mu.Unlock()
-
-	s.identity.checking = false
-	if node == "" {
-		return false // hidden by a proxy, or denied
+// query asks for the server's run_id, and notifies holders and waiters if the server has changed.
+func (i *identity) query(ctx context.Context) error {
+	age := elapsed.Now().Sub(i.s.restarts.opened) // first, so that a slow response cannot add to it
+	// On error, info is empty.
+	info, err := reconnecting(ctx, i.s, func() (string, error) { return i.server.Info(ctx).Result() })
+	if i.record(info, err, age) {
+		i.s.Tell(driver.Notice{})
+		i.s.subscriber.pollAll()
 	}
-	before := s.identity.node
-	s.identity.node = node
-	return before != "" && before != node
+	return err
+}
+
+// record records the result of a query, and reports whether the server may lack the Store's claims.
+// age is the Store's.
+func (i *identity) record(info string, err error, age time.Duration) (changed bool) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+
+	loading := infoField(info, "loading") == "1" // holders cannot restore their locks yet
+	i.denied = protocol.ServerCode(err) == "NOPERM"
+	i.failed = err != nil || loading
+	if loading || dialFailed(err) {
+		i.disconnected.Store(true)
+		return false
+	}
+	if err != nil && !refusesInfo(err) {
+		return false
+	}
+	defer i.disconnected.Store(false) // last, because admit reads it before graceEnd
+	node := parseNode(info)
+	if node.ID == "" || node.ID == i.node { // a proxy may hide it
+		return false
+	}
+	replaced := i.node != ""
+	i.node = node.ID
+	if !mayPrecede(age, node.Uptime, replaced || i.disconnected.Load()) {
+		return replaced
+	}
+	grace := lines.RestoreGrace
+	if i.s.kind.Cluster != nil {
+		grace += max(clusterStartDelay-node.Uptime, 0)
+	}
+	i.graceEnd.Store(int64(elapsed.Now().Add(grace)))
+	return true
+}
+
+// mayPrecede reports whether a Store is older than a server that still accepts restored locks. If
+// their ages are about equal, that requires an interruption, which a test's new server has not had.
+func mayPrecede(age, uptime time.Duration, interrupted bool) bool {
+	switch {
+	case uptime >= lines.RestoreWindow:
+		return false
+	case interrupted:
+		return uptime-lines.UptimeError < age
+	}
+	return uptime+lines.UptimeError < age
 }

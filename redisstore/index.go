@@ -70,7 +70,12 @@ func (x *index) wakeUp() {
 func (x *index) run() {
 	refresh := time.NewTicker(indexRefresh)
 	defer refresh.Stop()
-	x.first.Do(func() { x.write(false) }) // redlatch run lists its lock before its command starts
+	x.first.Do(func() {
+		x.write(false) // redlatch run lists its lock before its command starts
+		if x.s.kind.Cluster == nil {
+			x.s.identity.learn()
+		}
+	})
 	for {
 		select {
 		case <-x.wake:
@@ -81,6 +86,7 @@ func (x *index) run() {
 			x.write(false)
 			if x.inUse() {
 				x.s.subscriber.watchBreaks() // even if the write failed
+				x.s.watchRestarts()
 			}
 		case <-refresh.C:
 			x.s.prune()

@@ -45,7 +45,7 @@ func TestTheScriptsAreTheModel(t *testing.T) {
 		counts = append(counts, fmt.Sprintf("%s %d", verb, d.calls[verb]))
 	}
 	t.Logf("%d sequences: %s", to-from+1, strings.Join(counts, ", "))
-	for _, state := range []string{"held", "waiting", "busy", "left", "gone", "full", "other", "given", "hinted", "together"} {
+	for _, state := range []string{"held", "waiting", "busy", "left", "gone", "full", "other", "given", "hinted", "together", "restored"} {
 		if d.states[state] == 0 && to-from >= 199 {
 			t.Errorf("no call returned %q: the sequences cover too little", state)
 		}
@@ -246,6 +246,8 @@ func (d *comparison) step() {
 		d.leave(c)
 	case dice < 74:
 		d.renew(c)
+	case dice < 77:
+		d.restore(c)
 	case dice < 80:
 		d.inspect()
 	case dice < 85:
@@ -325,6 +327,26 @@ func (d *comparison) leave(c *modelClaim) {
 		got.Lease, want.Lease = 0, 0 // only a seal needs the remaining lease
 	}
 	d.same("leave", got, err, want)
+}
+
+func (d *comparison) restore(c *modelClaim) {
+	token := lease.Token{ID: c.claim.ID, Ticket: c.ticket + uint64(d.rand.IntN(2)), Owner: c.claim.Owner}
+	now := time.UnixMicro(d.model.Now)
+	r := protocol.Restoration{
+		Keys: d.keys.keys(d.name, token.ID), Token: token, Expires: now.Add(d.pick(0, 1, 5000, 5000)), Deadline: now.Add(d.pick(0, 1, 5000, 5000)),
+	}
+	d.note("restore %s with ticket %d for %v, within %v", token.ID, token.Ticket, r.Expires.Sub(now), r.Deadline.Sub(now))
+	want := d.model.RestoreHold(d.keys.lock(d.name), redismodel.Restoration{
+		ID: token.ID, Token: token.String(), Ticket: token.Ticket, Expires: r.Expires.UnixMilli(), Deadline: r.Deadline.UnixMilli(),
+	})
+	if got := protocol.RestoreWithScript(d.t.Context(), d.client, []protocol.Restoration{r})[0]; got != want {
+		d.failf("restore returned %v, and the model %v", got, want)
+	}
+	d.calls["restore"]++
+	if want {
+		d.states["restored"]++
+	}
+	d.compare()
 }
 
 func (d *comparison) renew(c *modelClaim) {

@@ -74,7 +74,7 @@ func (r *receiver) handleTimeout(ctx context.Context, now lease.Instant) error {
 		return r.pubsub.Ping(ctx)
 	}
 	if s := r.in.s; s.kind.Sentinel || s.identity.missed() {
-		s.checkIdentity() // the client may have failed over without this connection
+		s.identity.check() // the client may have failed over without this connection
 	}
 	if r.in.isNeeded() {
 		r.lastNeeded = now

@@ -53,7 +53,7 @@ func (s *Store) renewPerMaster(ctx context.Context, refs []driver.Ref) []driver.
 func (s *Store) renewAll(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	outcomes := make([]driver.Outcome, 0, len(refs))
 	for batch := range slices.Chunk(refs, renewBatch) {
-		outcomes = append(outcomes, s.renewOrSplit(ctx, batch)...)
+		outcomes = append(outcomes, s.renewOrRestore(ctx, batch)...)
 	}
 	s.markEvicted(ctx, refs, outcomes)
 	return outcomes

@@ -33,7 +33,7 @@ func (s *Store) serverOf(master *redis.Client) *server {
 	queues, ok := s.servers.Load(addr)
 	if !ok {
 		queues, _ = s.servers.LoadOrStore(addr, &server{
-			acquires: newBatcher(s.quit, s.sendAcquires), releases: newBatcher(s.quit, s.sendReleases), seals: newBatcher(s.quit, s.sendSeals), backlog: newBacklog(client),
+			acquires: newBatcher(s.quit, s.admitBatch), releases: newBatcher(s.quit, s.sendReleases), seals: newBatcher(s.quit, s.sendSeals), backlog: newBacklog(client),
 			guard: failoverGuard{asking: make(chan struct{}, 1)},
 		})
 	}

@@ -58,7 +58,8 @@ func (s *Store) acquireShared(ctx context.Context, batch []*request) {
 	}, call.Keys, call.Args...)
 	s.setResults(batch, protocol.Result{Fields: fields, Err: err, Receipt: receipt})
 
-	failed, values := protocol.ServerCode(err) != "", locks.Val()
+	failed := protocol.ServerCode(err) != "" && !protocol.LacksScript(err)
+	values := locks.Val()
 	for i, r := range batch {
 		if r.result.applied && (len(values) != len(batch) || !r.hasToken(values[i])) {
 			r.result, failed = result{}, true

@@ -104,6 +104,7 @@ func storeOver(t *testing.T, client redis.UniversalClient, o Options) *Store {
 // also lists its names despite a stall.
 func steady(s *Store) *Store {
 	s.subscriber.silence, s.index.timeout = servertest.Patience, servertest.Patience
+	s.restarts.timeout = servertest.Patience
 	return s
 }
 

@@ -150,6 +150,12 @@ func (in *subscriber) run() {
 		if time.Since(began) > pingEvery {
 			fails, pause = 0, 0
 		}
+		if dialFailed(err) || connectionLost(err) {
+			in.s.identity.disconnected.Store(true)
+		}
+		if dialFailed(err) && in.s.hasClaims() { // a holder must find a restarted server before others do
+			pause = min(pause, 2*firstPause)
+		}
 		var f *driver.Fault
 		if errors.As(fault(err), &f) && (f.Kind == driver.Denied || f.Kind == driver.Refused) {
 			pause = deniedPause
@@ -232,7 +238,7 @@ func (in *subscriber) up(sub subscription) {
 	in.settle() // last, so that new waiters do not poll twice
 	in.mu.Unlock()
 	if protocol.ClusterOf(in.s.client) == nil {
-		in.s.checkIdentity()
+		in.s.identity.check()
 	}
 }
 

@@ -374,7 +374,7 @@ func TestCloseDoesNotWaitForAServerThatHangs(t *testing.T) {
 	for name, hang := range map[string]func(s *Store){
 		"while it subscribes":         func(s *Store) { s.subscriber.start() },
 		"while it writes its names":   func(s *Store) { s.mu.Lock(); defer s.mu.Unlock(); s.book.Enroll("n", "c") },
-		"while it queries the run_id": func(s *Store) { s.checkIdentity() },
+		"while it queries the run_id": func(s *Store) { s.identity.check() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := serve(t)

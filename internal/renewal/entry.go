@@ -61,8 +61,13 @@ type callWaiters struct {
 // Token returns the claim's token.
 func (e *Entry) Token() lease.Token { return lease.Token{ID: e.ID, Ticket: e.Ticket, Owner: *e.Owner} }
 
+// ref returns the argument for a renewal. Scheduler.mu must be held.
 func (e *Entry) ref(ttl time.Duration) driver.Ref {
-	return driver.Ref{Name: e.Name, Token: e.Token(), TTL: ttl}
+	ref := driver.Ref{Name: e.Name, Token: e.Token(), TTL: ttl}
+	if e.Holder != nil {
+		ref.Proof = e.keeper.Proof()
+	}
+	return ref
 }
 
 // ended reports whether no further renewal may be sent.

@@ -31,9 +31,9 @@ func (s *Scheduler) Renew(ctx context.Context, e *Entry, ttl time.Duration) erro
 	waiters.explicit = append(waiters.explicit, cancel)
 	e.pinned = true
 	e.keeper.Asked(sent, ttl)
+	refs := []driver.Ref{e.ref(ttl)}
 	s.mu.Unlock()
 
-	refs := []driver.Ref{e.ref(ttl)}
 	outcomes := s.store.Renew(ctx, refs)
 	out := outcomes[0]
 	renewed := out.Err == nil && out.State == lease.Held

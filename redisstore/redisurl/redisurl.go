@@ -32,7 +32,7 @@ func open(_ context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, er
 	options := redisstore.Options{
 		Prefix: u.Prefix, NoPrefix: u.HasPrefix && u.Prefix == "", KeyTemplate: u.KeyTemplate,
 		Replicas: u.Replicas, KnownReplicas: c.known, Sentinels: c.sentinels, Service: u.Service, AcceptEviction: u.AcceptEviction,
-		Poll: budget.poll, SlotSubscriptions: budget.slotSubscriptions,
+		Poll: budget.poll, SlotSubscriptions: budget.slotSubscriptions, NoRestore: u.NoRestore,
 	}
 	o.Configure(&options)
 	conn := &opener.Conn{Client: c.UniversalClient, Sentinels: c.sentinels, CloseClient: c.close}

@@ -27,9 +27,11 @@ func TestWaiterRecoveryLoadIsBounded(t *testing.T) {
 		return newLocker(t, c, redlatch.Config{Observer: redlatch.Observer{Waiting: func(redlatch.Event) { waiting.Add(1) }}})
 	}
 	o := redlatch.Options{TTL: 10 * time.Minute}
-	if _, err := process().Lock(t.Context(), "n", o); err != nil {
+	held, err := process().Lock(t.Context(), "n", o)
+	if err != nil {
 		t.Fatal(err)
 	}
+	held.Abandon() // or it would be restored
 	var calls sync.WaitGroup
 	t.Cleanup(calls.Wait)
 	for range waiters {

@@ -58,8 +58,8 @@
 //
 // # Data loss
 //
-// A service that loses its data grants a lock again while the previous holder still trusts it. No
-// client can prevent such overlaps, and only fences detect them, so they are counted separately.
+// A service that loses its data can grant a lock again before the previous holder has restored it.
+// Only fences detect such overlaps, so they are counted separately.
 //
 // A failover can lose the locks of a process that does not wait for replicas, and two masters can
 // grant locks until it ends. Overlaps, fences and early losses that involve such a process are not

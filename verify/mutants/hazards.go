@@ -149,8 +149,8 @@ var hazardMutants = []Mutant{
 	// Safeguard: The script is sent again.
 	{
 		Name: "scripts are not reloaded after NOSCRIPT",
-		File: "redisstore/internal/protocol/run.go", Func: "unknownScript",
-		Old: "return ServerCode(err) == \"NOSCRIPT\"", New: "return false",
+		File: "redisstore/internal/protocol/restore.go", Func: "needsSource",
+		Old: "LacksScript(err)", New: "false",
 		Dir: "redisstore", Run: "TestScriptsAreSentAgain",
 	},
 

@@ -280,7 +280,7 @@ func (ck *checker) checkExclusion(h *hold) {
 		if o == h || o.until <= ck.w.now+tolerance {
 			continue
 		}
-		if o.epoch == h.epoch {
+		if o.epoch == h.epoch || ck.w.plan.onlyRestarts {
 			used += o.weight
 		}
 		if used <= h.capacity && o.weight < lease.Whole && h.weight < lease.Whole {
@@ -290,7 +290,7 @@ func (ck *checker) checkExclusion(h *hold) {
 		switch {
 		case h.capacity < lease.Whole && used > h.capacity:
 			ck.w.fail("weight %d on %s exceeds capacity %d: %s until %.6f s, and %s until %.6f s", used, h.name, h.capacity, o.id, float64(o.until)/1e9, h.id, float64(h.until)/1e9)
-		case o.epoch == h.epoch && used > h.capacity:
+		case (o.epoch == h.epoch || ck.w.plan.onlyRestarts) && used > h.capacity:
 			ck.w.fail("two holders of %s: %s until %.6f s, and %s until %.6f s", h.name, o.id, float64(o.until)/1e9, h.id, float64(h.until)/1e9)
 		default:
 			ck.w.result.Overlaps++
@@ -314,7 +314,7 @@ func (ck *checker) lost(h *hold, loss *lease.Loss) {
 	if late := ck.w.now - h.until; late > int64(time.Millisecond) && p.faultyUntil < h.until-int64(2*time.Second) {
 		ck.w.fail("%v was notified %v late of losing %s", h.wk, time.Duration(late), h.name)
 	}
-	if loss.Why == lease.Vanished && h.epoch == ck.w.server.epoch && ck.w.now < h.until {
+	if loss.Why == lease.Vanished && h.epoch == ck.w.server.epoch && !h.missed && ck.w.now < h.until {
 		ck.w.fail("%v found %s missing %v before its lease expired", h.wk, h.name, time.Duration(h.until-ck.w.now))
 	}
 }

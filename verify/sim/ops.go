@@ -75,8 +75,12 @@ func (p *process) join(k *lines.Claim, c lease.Claim, sub *conn, timeout time.Du
 	}
 	var r redismodel.Reply
 	var epoch int
-	var lasts bool
+	var lasts, paused bool
 	return p.call(max(timeout, 0), func() func() {
+		if !p.admit() {
+			p.disturbed()
+			return func() { paused = true }
+		}
 		var got redismodel.Reply
 		s.do(p, k.Name, func(m *redismodel.Server) {
 			got = m.Join(k.Name, j)
@@ -87,6 +91,9 @@ func (p *process) join(k *lines.Claim, c lease.Claim, sub *conn, timeout time.Du
 		at, has := s.epoch, s.replicas.acked(p, got.State == "held")
 		return func() { r, epoch, lasts = got, at, has }
 	}, func(err error) {
+		if err == nil && paused {
+			err = errRestarted
+		}
 		if err == nil && !lasts {
 			err = errTooFew
 		}

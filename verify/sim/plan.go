@@ -24,6 +24,8 @@ type plan struct {
 	strict        bool // see strict.go
 	ages          bool // some claims are backdated
 	finals        bool // some waits are short, and end with a final call
+	restores      bool // see restart.go
+	onlyRestarts  bool // likewise
 
 	lossy     bool // the server may lose data, fail over, or step its clock forward
 	faults    int
@@ -91,6 +93,8 @@ func newFaults(r *rand.Rand, p plan) []fault {
 		// Fences cannot survive both a backward clock step and a lost counter, so no run has both.
 		kinds := []string{"pause", "pause", "pause", "suspend", "cut", "cut", "subscription dies", "crash", "slow", "restart", "hang at a call", "hang at a renewal"}
 		switch {
+		case p.onlyRestarts:
+			kinds = []string{"data loss"}
 		case p.strict:
 			kinds = append(kinds, "failover", "failover", "failover", "failover", "replicas cut", "replicas cut")
 		case !p.lossy:

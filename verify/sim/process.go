@@ -34,6 +34,9 @@ type process struct {
 	stallRenewal time.Duration // pause to inject during the next renewal
 	faultyUntil  int64         // last time a fault affected the process
 
+	instance *instance     // of the server, as last seen
+	graceEnd lease.Instant // no join before this time, unless it is 0
+
 	book    lines.Book
 	waiters map[*lines.Claim]*waiter
 	workers []*worker
@@ -52,6 +55,10 @@ func newProcess(w *world, number, incarnation int) *process {
 		waiters: make(map[*lines.Claim]*waiter), dropped: -int64(time.Minute),
 	}
 	p.book = lines.Book{Wake: p.wake, Changed: func(string) {}, Random: w.rand.Int64N}
+	if w.plan.restores {
+		p.instance = w.server.instance
+		p.watchRestarts()
+	}
 	for i := range w.plan.workers {
 		p.workers = append(p.workers, newWorker(p, i))
 	}

@@ -84,8 +84,8 @@ func list(all []int) string { return strings.Trim(strings.ReplaceAll(fmt.Sprint(
 
 // Sum holds the totals of many runs.
 type Sum struct {
-	Runs, Steps, Holds, Lost, Gone, Kept, Together, Overlaps, Revived int
-	Virtual                                                           time.Duration
+	Runs, Steps, Holds, Lost, Gone, Kept, Together, Overlaps, Revived, Restored int
+	Virtual                                                                     time.Duration
 }
 
 // Add adds r to the totals.
@@ -99,12 +99,13 @@ func (s *Sum) Add(r Result) {
 	s.Together += r.Together
 	s.Overlaps += r.Overlaps
 	s.Revived += r.Revived
+	s.Restored += r.Restored
 	s.Virtual += r.Virtual
 }
 
 // Summary formats the totals for runs that took d of real time.
 func (s *Sum) Summary(d time.Duration) string {
-	return fmt.Sprintf("%d seeds in %.1f s: %.1f million steps per minute, %.0f simulated hours; %d holds, %d lost, %d failed acquisitions; "+
+	return fmt.Sprintf("%d seeds in %.1f s: %.1f million steps per minute, %.0f simulated hours; %d holds, %d lost, %d restored, %d failed acquisitions; "+
 		"%d overlaps after data loss or clock steps, %d stale fences after failover",
-		s.Runs, d.Seconds(), float64(s.Steps)/d.Minutes()/1e6, s.Virtual.Hours(), s.Holds, s.Lost, s.Gone, s.Overlaps, s.Revived)
+		s.Runs, d.Seconds(), float64(s.Steps)/d.Minutes()/1e6, s.Virtual.Hours(), s.Holds, s.Lost, s.Restored, s.Gone, s.Overlaps, s.Revived)
 }

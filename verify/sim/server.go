@@ -16,6 +16,8 @@ type server struct {
 	off   int64 // clock offset in nanoseconds
 	down  bool
 
+	instance *instance
+
 	// epoch counts the events that invalidate leases: data loss and forward clock steps.
 	// Conflicting holds may overlap only if their epochs differ.
 	epoch int
@@ -41,6 +43,7 @@ type conn struct {
 func newServer(w *world) *server {
 	s := &server{w: w, ppm: w.rand.Int64N(8001) - 4000, queues: make(map[string]*lease.Queue)}
 	s.replicas.s = s
+	s.instance = &instance{started: -int64(time.Hour)}
 	s.model.Subscribers = func(channel string) int { return s.subscribers(channel, false) }
 	s.model.Publish = func(channel, message string) int { return s.publish(channel, message, false) }
 	return s
@@ -122,6 +125,7 @@ func (s *server) restart(losesData bool, downtime time.Duration) {
 	s.dropAll(false)
 	s.w.after(downtime, func() {
 		s.down = false
+		s.instance = &instance{started: s.w.now}
 		if losesData {
 			s.model.Restore(nil)
 			s.queues = make(map[string]*lease.Queue)
@@ -144,6 +148,7 @@ func (s *server) failOver(lag time.Duration, linger bool) {
 			s.replicas.keepOldMaster(linger)
 		}
 		s.model.Restore(replica)
+		s.instance = &instance{started: -int64(time.Hour)}
 		s.off += int64(s.w.between(0, 5*time.Millisecond))
 		s.dropAll(linger)
 		if s.w.plan.strict {
@@ -163,6 +168,7 @@ func (s *server) evict(queue bool) {
 			s.model.Del(n.Queue, n.About)
 		} else {
 			s.model.Del(n.Last)
+			s.instance.evicted = true
 		}
 	}
 	s.w.checker.disturbed()

@@ -1,6 +1,6 @@
 // Package sim simulates redlatch deterministically in virtual time. Processes pause, suspend and
 // crash. Clocks drift and step. The network partitions, and delays, drops and duplicates messages.
-// The Redis server crashes, loses data and fails over, and clients of other libraries bypass the
+// The Redis server crashes, restarts without its data and fails over, and clients of other libraries bypass the
 // queue. A seed always produces the same run.
 //
 // The simulator runs the production state machines for acquisition (lease.Ask), renewal
@@ -35,6 +35,7 @@ type Result struct {
 	Lost     int // holds that were lost
 	Gone     int // failed acquisitions
 	Kept     int // grants that a final call kept
+	Restored int // locks that their holders wrote again after a restart
 	Faults   []string
 	Failure  string // empty if all invariants held
 	Kind     string // identifies the violated invariant across runs
@@ -93,6 +94,10 @@ func newWorld(g Config) *world {
 	}
 	if g.Crowds {
 		w.plan.shares, w.plan.crowds = false, true
+	}
+	w.plan.restores = g.Seed%3 != 1 // also without a random number
+	if g.Seed%12 == 0 && !g.Strict && !g.Crowds {
+		w.plan = w.plan.withOnlyRestarts()
 	}
 	w.plan.finals = g.Seed%2 == 1 && !w.plan.shares
 	w.faults = newFaults(w.rand, w.plan)

@@ -23,8 +23,8 @@ func TestSeeds(t *testing.T) {
 		return r.Failure == ""
 	})
 	t.Log(sum.Summary(time.Since(began)))
-	if *seeds >= 1000 && !t.Failed() && (sum.Lost == 0 || sum.Gone == 0 || sum.Kept == 0 || sum.Overlaps == 0) {
-		t.Error("insufficient coverage: want losses, failed acquisitions, grants to final calls and overlaps")
+	if *seeds >= 1000 && !t.Failed() && (sum.Lost == 0 || sum.Gone == 0 || sum.Kept == 0 || sum.Overlaps == 0 || sum.Restored == 0) {
+		t.Error("insufficient coverage: want losses, failed acquisitions, grants to final calls, overlaps and restored locks")
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
@@ -146,6 +147,13 @@ func (s *redisServer) configured(key, broken, sound string) func(*rand.Rand) (fu
 	return lasting(set(broken), set(sound))
 }
 
+// restart starts the server. The outage lasts until the workers may acquire again.
+func (s *redisServer) restart() error {
+	s.server.Restart()
+	time.Sleep(lines.RestoreGrace)
+	return nil
+}
+
 func (s *redisServer) nemeses() []Nemesis {
 	lockCommands := relay.Match(func(args []string) bool { return relay.Command("EVALSHA")(args) || relay.Command("EXEC")(args) })
 	do := func(args ...string) func() error {
@@ -169,10 +177,10 @@ func (s *redisServer) nemeses() []Nemesis {
 			func() error { s.server.Continue(); return nil })},
 		{Name: "restart", About: "the server is killed and restarted with its data", begin: lasting(
 			func() error { s.server.Kill(); return nil },
-			func() error { s.server.Restart(); return nil })},
+			s.restart)},
 		{Name: "forget", About: "the server is killed and restarted empty", Forgets: true, begin: lasting(
 			func() error { s.server.Kill(); return os.RemoveAll(filepath.Join(s.server.Dir(), "appendonlydir")) },
-			func() error { s.server.Restart(); return nil })},
+			s.restart)},
 
 		{Name: "cut", About: "half of the clients cannot reach the server: connections are refused", begin: s.onOneSide(
 			func(r *relay.Relay, _ *rand.Rand) { r.Refuse(true); r.Cut() },

@@ -72,17 +72,17 @@ func TestUnfencedResourceAcceptsLateWrites(t *testing.T) {
 	}
 }
 
-// Data loss causes overlaps, which are not violations. Fences must still increase.
-func TestDataLossOverlapsAreNotViolations(t *testing.T) {
+// While no worker is stopped or replaced, holders restore their locks before others acquire them.
+func TestRestartsWithoutDataCauseNoOverlap(t *testing.T) {
 	cfg := Config{
-		Duration: 20 * time.Second, TTL: time.Second, Processes: 4, Goroutines: 20, Names: 4,
+		Duration: time.Minute, TTL: 5 * time.Second, Pace: 2 * time.Second, Processes: 4, Goroutines: 20, Names: 4,
 		Seed: rand.Uint64(), Nemeses: []string{"forget"}, Workloads: []Workload{Mutex},
 	}
 	r, err := Run(t.Context(), cfg)
 	if err != nil {
 		t.Fatalf("seed %d: %v", cfg.Seed, err)
 	}
-	if r.Bad() || r.Forgotten == 0 {
+	if r.Bad() || r.Forgotten > 0 {
 		t.Errorf("seed %d: %d overlaps after data loss; %v", cfg.Seed, r.Forgotten, r)
 	}
 }

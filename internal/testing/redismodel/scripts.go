@@ -691,3 +691,28 @@ func (s *Server) Inspect(lock string) Reply {
 	c.seal, c.sealed = c.Get(c.Sealed)
 	return c.reply("gone", Reply{})
 }
+
+// Restoration holds the arguments of restore.lua. The times are in milliseconds.
+type Restoration struct {
+	ID, Token         string
+	Ticket            uint64
+	Expires, Deadline int64
+}
+
+// RestoreHold models restore.lua.
+func (s *Server) RestoreHold(lock string, r Restoration) bool {
+	c := s.begin(lock)
+	if value, _ := c.Get(c.Lock); value == r.Token {
+		return true
+	}
+	late := c.ms() >= min(r.Expires, r.Deadline)
+	ended := c.counter(c.Last) >= r.Ticket || c.Taken() || c.at(c.Sealed) != nil || c.at(c.Stone(r.ID)) != nil
+	if late || ended {
+		return false
+	}
+	left := r.Expires - c.ms()
+	c.Set(c.Lock, r.Token, left)
+	c.Set(c.Last, digits(r.Ticket), left+hour+c.lead(r.Ticket))
+	c.Del(c.Queue)
+	return true
+}

@@ -32,8 +32,6 @@ func newBatchScript(text string) Script {
 	return s
 }
 
-func unknownScript(err error) bool { return ServerCode(err) == "NOSCRIPT" }
-
 // Run runs the script and returns the fields of its response.
 func (s Script) Run(ctx context.Context, c Conn, keys []string, args ...any) ([]any, error) {
 	return s.exec(ctx, c, false, keys, args)
@@ -47,7 +45,7 @@ func (s Script) RunOnce(ctx context.Context, c Conn, keys []string, args ...any)
 
 func (s Script) exec(ctx context.Context, c Conn, once bool, keys []string, args []any) ([]any, error) {
 	fields, err := s.fieldsOf(process(ctx, c, once, evalOf(ctx, "evalsha", s.SHA, keys, args)))
-	if unknownScript(err) {
+	if needsSource(ctx, err) {
 		fields, err = s.fieldsOf(process(ctx, c, once, evalOf(ctx, "eval", s.Text, keys, args)))
 	}
 	ReloadSlots(ctx, c, err)
@@ -111,7 +109,7 @@ func (s Script) RunThen(ctx context.Context, c Conn, once bool, then func(redis.
 		return s.pipelineResult(cmd, failed)
 	}
 	fields, err := send("evalsha", s.SHA)
-	if unknownScript(err) {
+	if needsSource(ctx, err) {
 		fields, err = send("eval", s.Text)
 	}
 	return fields, err
@@ -166,7 +164,7 @@ func (s Script) runAll(ctx context.Context, c Conn, check Check, once bool, call
 				all[i].Err = all[todo[0]].Err // the server closed the connection after that error
 			}
 			ReloadSlots(ctx, c, all[i].Err)
-			if unknownScript(err) {
+			if needsSource(ctx, err) {
 				again = append(again, i)
 			}
 		}

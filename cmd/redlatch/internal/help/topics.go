@@ -83,6 +83,7 @@ For Redis:
                        without Sentinel, give their number
   replicas=0           wait for none, although a failover can then lose a lock
   eviction=accept      lock on a full server, although it can evict the lock
+  restore=false        do not restore locks after a restart, or wait 2s for that
   master=NAME          Sentinel: the SERVICE, if it is not in the path
   sentinel_username=NAME
   sentinel_password_file=FILE

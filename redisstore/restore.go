@@ -1,0 +1,97 @@
+package redisstore
+
+import (
+	"cmp"
+	"context"
+	"regexp"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
+)
+
+// restoreTimeout limits how long an attempt to restore a lock delays the report of its loss.
+const restoreTimeout = time.Second
+
+// renewOrRestore renews refs, which are all on one server, and restores those that the server has lost
+// in a restart. A second renewal then decides their outcome, and waits for replicas.
+func (s *Store) renewOrRestore(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	restores := s.identityOf(ctx, s.keys.lock(refs[0].Name)) != nil // also watches a resumed hold's server
+	outcomes := s.renewOrSplit(ctx, refs)
+	var lost []int
+	for i, out := range outcomes {
+		free := out.Err == nil && vanished(out.Standing) && out.Holder == nil
+		if free && refs[i].Proof != (lease.Proof{}) {
+			lost = append(lost, i)
+		}
+	}
+	if len(lost) == 0 || !restores {
+		return outcomes
+	}
+	limited, cancel := context.WithTimeout(ctx, s.restarts.timeout)
+	defer cancel()
+	// After an error, the holds stay lost.
+	restored, _ := reconnecting(limited, s, func() ([]int, error) { return s.restore(limited, refs, lost) })
+	if len(restored) == 0 {
+		return outcomes
+	}
+	again := make([]driver.Ref, len(restored))
+	for n, i := range restored {
+		again[n] = refs[i]
+	}
+	for n, out := range s.renewOrSplit(ctx, again) {
+		outcomes[restored[n]] = out
+	}
+	return outcomes
+}
+
+// deletedKeys matches the INFO of a server that has deleted keys, and so may have forgotten a ticket.
+var deletedKeys = regexp.MustCompile(`(?m)^(cmdstat_(flushall|flushdb|swapdb):calls=|evicted_keys:)[1-9]`)
+
+// restore tries to restore the refs with the indexes lost, and returns the indexes that succeeded.
+func (s *Store) restore(ctx context.Context, refs []driver.Ref, lost []int) (restored []int, err error) {
+	client, done := s.reserve.forRenewal(ctx)
+	defer done()
+	server, err := protocol.ServerOf(ctx, client, s.keys.lock(refs[0].Name))
+	if err != nil {
+		return nil, err
+	}
+	pipe := server.Pipeline()
+	info, clock := pipe.Info(ctx, "all"), pipe.Time(ctx)
+	sentAt := elapsed.Now()
+	_, _ = pipe.Exec(ctx) // each command has its error
+	node := parseNode(info.Val())
+	if node.ID == "" || clock.Err() != nil || deletedKeys.MatchString(info.Val()) {
+		return nil, cmp.Or(info.Err(), clock.Err())
+	}
+
+	var all []protocol.Restoration
+	var indexes []int
+	for _, i := range lost {
+		ref := refs[i]
+		if !lines.MayRestore(ref.Proof, node.Uptime, elapsed.Now()) {
+			continue
+		}
+		// The server read its clock after sentAt, so the lock does not expire before the holder's trust.
+		expires := clock.Val().Add(ref.Proof.Expires.Sub(sentAt))
+		deadline := clock.Val().Add(lines.RestoreWindow - node.Uptime)
+		all = append(all, protocol.Restoration{Keys: s.keys.keys(ref.Name, ref.Token.ID), Token: ref.Token, Expires: expires, Deadline: deadline})
+		indexes = append(indexes, i)
+	}
+	if len(all) == 0 {
+		return nil, nil
+	}
+	write := protocol.RestoreWithScript
+	if s.plain {
+		write = protocol.RestoreWithTransactions
+	}
+	for n, holds := range write(ctx, server, all) {
+		if holds {
+			restored = append(restored, indexes[n])
+		}
+	}
+	return restored, nil
+}

@@ -1,0 +1,309 @@
+//go:build unix
+
+package redisstore
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
+)
+
+// A restartScene is a hold of the name n, on a server whose clock is frozen.
+type restartScene struct {
+	*testing.T
+
+	server *servertest.RedisServer
+	open   func() *Store
+	holder *Store
+	ref    driver.Ref
+}
+
+// inBothModes runs f with scripts and with transactions.
+func inBothModes(t *testing.T, name string, f func(c *restartScene)) {
+	for _, mode := range []string{"scripts", "plain"} {
+		t.Run(name+"/"+mode, func(t *testing.T) {
+			t.Parallel()
+			c := &restartScene{T: t, server: serve(t)}
+			c.open = func() *Store {
+				if mode == "plain" {
+					return steady(plainOver(t, clientOf(t, &redis.Options{Addr: c.server.Addr()})).plainStore)
+				}
+				return newStore(t, c.server.Addr(), Options{})
+			}
+			c.holder = c.open()
+			sentAt := elapsed.Now()
+			c.ref = acquire(t, c.holder, "n")
+			c.ref.TTL, c.ref.Proof = minTTL, lease.Proof{Acked: sentAt, Expires: sentAt.Add(long)}
+			pass(t, c.server, time.Second) // so that later tickets are higher
+			f(c)
+		})
+	}
+}
+
+func (c *restartScene) restart() { c.server.Restart() }
+
+func (c *restartScene) restartWithData() {
+	mustDo(c.T, c.server, "SAVE")
+	c.restart()
+}
+
+// other returns a Store that does not wait for holders, like one of an earlier release.
+func (c *restartScene) other() *Store {
+	s := c.open()
+	s.opts.NoRestore = true
+	return s
+}
+
+func (c *restartScene) expireTicket() {
+	mustDo(c.T, c.server, "DEL", c.holder.keys.keys("n", "")[protocol.LastKey])
+}
+
+func (c *restartScene) breakHold(by *Store, seal lease.Seal) {
+	seal.By, seal.Victim = "operator", c.ref.Token.ID
+	if _, err := by.Leave(c.Context(), "n", c.ref.Token.ID, 0, seal); err != nil {
+		c.Fatal(err)
+	}
+}
+
+func TestRestoredLockKeepsItsFenceAndLease(t *testing.T) {
+	t.Parallel()
+	inBothModes(t, "", func(c *restartScene) {
+		c.ref.Proof.Expires = elapsed.Now().Add(long / 2)
+		c.restart()
+		mustRenew(c.T, c.holder, c.ref, lease.Held)
+
+		least := c.ref.Proof.Expires.Sub(elapsed.Now()).Milliseconds() - 1
+		if left := mustDo(c.T, c.server, "PTTL", "lock:n").(int64); left < least || left > (long/2).Milliseconds() {
+			c.Errorf("the lease is %d ms, want the rest of %v", left, long/2)
+		}
+		if got := mustDo(c.T, c.server, "GET", "lock:n"); got != c.ref.Token.String() {
+			c.Errorf("the lock is %q, want %q", got, c.ref.Token)
+		}
+		other, next := c.other(), claim(long)
+		next.NoWait = true
+		join(c.T, other, "n", next, lease.Busy)
+
+		c.server.ClockStands(int64(c.ref.Token.Ticket) - time.Minute.Microseconds())
+		leave(c.T, c.holder, "n", c.ref.Token.ID)
+		if st := join(c.T, other, "n", claim(long), lease.Held); st.Ticket <= c.ref.Token.Ticket {
+			c.Errorf("the next fence is %d, want more than %d", st.Ticket, c.ref.Token.Ticket)
+		}
+	})
+}
+
+func TestLockIsNotRestored(t *testing.T) {
+	t.Parallel()
+	for name, event := range map[string]func(c *restartScene){
+		"another holder": func(c *restartScene) {
+			c.restart()
+			acquire(c.T, c.other(), "n")
+		},
+		"another library's holder": func(c *restartScene) {
+			c.restart()
+			mustDo(c.T, c.server, "SET", "lock:n", "", "EX", "600")
+		},
+		"a holder that has come and gone": func(c *restartScene) {
+			c.restart()
+			other := c.other()
+			leave(c.T, other, "n", acquire(c.T, other, "n").Token.ID)
+		},
+		"a break": func(c *restartScene) {
+			c.expireTicket()
+			c.breakHold(c.other(), lease.Seal{For: long})
+			c.restartWithData()
+		},
+		"a break without a seal": func(c *restartScene) {
+			c.expireTicket()
+			c.breakHold(c.other(), lease.Seal{})
+			c.restartWithData()
+		},
+		"a break by the holder's own Store": func(c *restartScene) {
+			c.expireTicket()
+			c.breakHold(c.holder, lease.Seal{})
+			c.restartWithData()
+		},
+		"a deletion that the server remembers": func(c *restartScene) {
+			mustDo(c.T, c.server, "DEL", "lock:n")
+			c.restartWithData()
+		},
+		"a seal": func(c *restartScene) {
+			c.restart()
+			mustDo(c.T, c.server, "SET", c.holder.keys.keys("n", "")[protocol.SealedKey], protocol.SealText(lease.Seal{For: long}), "EX", "600")
+		},
+		"a release that overtakes the renewal": func(c *restartScene) {
+			c.restart()
+			leave(c.T, c.other(), "n", c.ref.Token.ID)
+		},
+		"a flush": func(c *restartScene) { mustDo(c.T, c.server, "FLUSHALL") },
+		"a server that is too old": func(c *restartScene) {
+			c.restart()
+			pass(c.T, c.server, lines.RestoreWindow+time.Second)
+			c.ref.Proof.Acked = c.ref.Proof.Acked.Add(-time.Minute)
+		},
+		"an expired lease": func(c *restartScene) {
+			c.restart()
+			c.ref.Proof.Expires = elapsed.Now()
+		},
+		"no proof": func(c *restartScene) {
+			c.restart()
+			c.ref.Proof = lease.Proof{}
+		},
+		"no permission for INFO": func(c *restartScene) {
+			c.restart()
+			mustDo(c.T, c.server, "ACL", "SETUSER", "default", "-info")
+		},
+	} {
+		inBothModes(t, name, func(c *restartScene) {
+			event(c)
+			before := mustDo(c.T, c.server, "GET", "lock:n")
+			mustRenew(c.T, c.holder, c.ref, lease.Gone)
+			if after := mustDo(c.T, c.server, "GET", "lock:n"); after != before {
+				c.Errorf("the lock changed from %v to %v", before, after)
+			}
+		})
+	}
+}
+
+// The server's state can change between the renewal that misses a lock and the call that restores it.
+func TestDelayedRestoreHasNoEffect(t *testing.T) {
+	t.Parallel()
+	for name, delay := range map[string]func(c *restartScene, r *protocol.Restoration){
+		"after the lease":    func(_ *restartScene, r *protocol.Restoration) { r.Expires = r.Expires.Add(-long) },
+		"after the deadline": func(_ *restartScene, r *protocol.Restoration) { r.Deadline = r.Deadline.Add(-long - time.Second) },
+		"after another library's acquire": func(c *restartScene, _ *protocol.Restoration) {
+			mustDo(c.T, c.server, "SET", "lock:n", "theirs", "EX", "600")
+		},
+		"after an earlier copy and the release": func(c *restartScene, _ *protocol.Restoration) {
+			mustRenew(c.T, c.holder, c.ref, lease.Held)
+			mustDo(c.T, c.server, "DEL", "lock:n")
+		},
+	} {
+		inBothModes(t, name, func(c *restartScene) {
+			c.restart()
+			end := time.UnixMicro(clock(c.T, c.server)).Add(long)
+			r := protocol.Restoration{Keys: c.holder.keys.keys("n", c.ref.Token.ID), Token: c.ref.Token, Expires: end, Deadline: end}
+			delay(c, &r)
+			write := protocol.RestoreWithScript
+			if c.holder.plain {
+				write = protocol.RestoreWithTransactions
+			}
+			restored := write(c.Context(), clientOf(c.T, &redis.Options{Addr: c.server.Addr()}), []protocol.Restoration{r})[0]
+			if restored || mustDo(c.T, c.server, "GET", "lock:n") == c.ref.Token.String() {
+				c.Error("the lock was restored")
+			}
+		})
+	}
+}
+
+func TestOlderStoreWaitsForHolders(t *testing.T) {
+	t.Parallel()
+	for name, restart := range map[string]func(t *testing.T, s *Store, server *servertest.RedisServer){
+		"the script is missing": func(_ *testing.T, _ *Store, server *servertest.RedisServer) { server.Restart() },
+		"the batch's script is missing": func(t *testing.T, s *Store, server *servertest.RedisServer) {
+			for i := range batchScore {
+				acquire(t, s, strconv.Itoa(i))
+			}
+			server.Restart()
+		},
+		"a new Store has loaded the script": func(t *testing.T, s *Store, server *servertest.RedisServer) {
+			server.Kill()
+			if _, err := s.Join(t.Context(), "n", claim(long)); err == nil {
+				t.Fatal("Join succeeded without a server")
+			}
+			server.Restart()
+			acquire(t, newStore(t, server.Addr(), Options{NoRestore: true}), "other")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := serveInTime(t)
+			s := newStore(t, server.Addr(), Options{})
+			acquire(t, s, "first")
+			restart(t, s, server)
+
+			began := elapsed.Now()
+			st := join(t, s, "n", claim(long), lease.Held)
+			if waited := st.Asked.Sub(began); waited < lines.RestoreGrace {
+				t.Errorf("the lease began after %v, want at least %v", waited, lines.RestoreGrace)
+			}
+		})
+	}
+}
+
+func TestPauseAfterRestartIsNotAnOutage(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, serve(t).Addr(), Options{})
+	s.identity.graceEnd.Store(int64(elapsed.Now().Add(long)))
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	_, _, err := s.sendJoin(ctx, new(lines.Claim), claim(long), s.subscriber.subscription())
+	if ctx.Err() == nil || err == nil {
+		t.Fatalf("the join returned %v before its deadline", err)
+	}
+	if err := s.admit(t.Context(), "lock:n", nil); !errors.Is(err, errRestarted) || driver.Outage(err) {
+		t.Errorf("admit = %v, want an error that starts no fallback", err)
+	}
+}
+
+func TestStoreDoesNotWaitForHolders(t *testing.T) {
+	t.Parallel()
+	for name, scene := range map[string]func(t *testing.T, server *servertest.RedisServer) *Store{
+		"a new server": func(t *testing.T, server *servertest.RedisServer) *Store {
+			return newStore(t, server.Addr(), Options{})
+		},
+		"flushed scripts": func(t *testing.T, server *servertest.RedisServer) *Store {
+			s := newStore(t, server.Addr(), Options{})
+			acquire(t, s, "first")
+			mustDo(t, server, "SCRIPT", "FLUSH")
+			return s
+		},
+		"NoRestore": func(t *testing.T, server *servertest.RedisServer) *Store {
+			s := newStore(t, server.Addr(), Options{NoRestore: true})
+			ref := acquire(t, s, "first")
+			ref.Proof = lease.Proof{Acked: elapsed.Now(), Expires: elapsed.Now().Add(long)}
+			server.Restart()
+			mustRenew(t, s, ref, lease.Gone)
+			return s
+		},
+		"a quorum's member": func(t *testing.T, server *servertest.RedisServer) *Store {
+			s, vote := newStore(t, server.Addr(), Options{}), claim(long)
+			vote.Vote = true
+			join(t, s, "first", vote, lease.Held)
+			server.Restart()
+			return s
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := scene(t, serveInTime(t))
+			acquire(t, s, "n")
+			if s.identity.graceEnd.Load() != 0 {
+				t.Error("the Store has waited")
+			}
+		})
+	}
+}
+
+// The hold is too young for a subscription, or the Store has none.
+func TestRestartIsReportedWithoutASubscription(t *testing.T) {
+	t.Parallel()
+	for _, poll := range []bool{false, true} {
+		server := serveInTime(t)
+		s := newStore(t, server.Addr(), Options{Poll: poll})
+		all := told(t, s)
+		acquire(t, s, "n")
+		server.Restart()
+		mustReceive(t, all, "the server restarted")
+	}
+}
