@@ -1,10 +1,8 @@
 package diagnose
 
 import (
-	"bufio"
 	"crypto/tls"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"strings"
@@ -15,35 +13,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// maxProbeResponse limits the response that a probe reads, in bytes.
-const maxProbeResponse = 1024
-
 // probeTimeout bounds each step of a diagnostic connection.
 const probeTimeout = time.Second
-
-// redisGreeting returns the error that a Redis server sends before it closes a new connection, or
-// "" if there is none. The client library discards that error.
-func redisGreeting(u storeurl.URL) string {
-	if u.Kind != storeurl.Redis || u.TLS {
-		return ""
-	}
-	network := "tcp"
-	if u.Socket {
-		network = "unix"
-	}
-	conn, err := net.DialTimeout(network, u.Addr, probeTimeout)
-	if err != nil {
-		return ""
-	}
-	defer conn.Close()
-	_ = conn.SetReadDeadline(time.Now().Add(probeTimeout))
-	line, _ := bufio.NewReader(io.LimitReader(conn, maxProbeResponse)).ReadString('\n')
-	message, ok := strings.CutPrefix(strings.TrimSpace(line), "-")
-	if !ok {
-		return ""
-	}
-	return lease.Printable(message)
-}
 
 // probeHosts returns a hint for an etcd cluster or ZooKeeper ensemble that does not respond, based on
 // the first host that accepts a connection.
