@@ -1,6 +1,6 @@
 """A Redis server that evicts keys, as hosted caches do by default."""
 
-from concurrent.futures import ThreadPoolExecutor
+import itertools
 
 import pytest
 
@@ -19,51 +19,57 @@ def cache(private_redis_url):
         yield server
 
 
-def evict(cache, key):
-    """Write cache entries until the key is evicted, and then delete them."""
-    entries = []
+def fill(cache):
+    """Write enough small entries for the server to evict some, and to spare locks."""
+    script = (
+        "for i = 1, 500 do redis.call('SET', ARGV[1] .. i, string.rep('x', 1000), 'EX', 3600) end"
+    )
+    batches = itertools.count()
 
-    def evicted():
-        for _ in range(100):
-            entries.append(f"entry:{len(entries)}")
-            cache.set(entries[-1], b"x" * 100_000, ex=3600)
-        return cache.type(key) == b"none"  # TYPE does not count as a use of the key
+    def has_evicted():
+        cache.eval(script, 0, f"entry:{next(batches)}:")
+        return cache.info("stats")["evicted_keys"]
 
-    until(evicted)
-    cache.delete(*entries)
-
-
-def warnings_in(caplog):
-    return [message for message in caplog.messages if "can evict locks" in message]
+    until(has_evicted)
 
 
-def test_short_program_warns_once(cache, private_redis_url, caplog, name):
-    def lock_twice():
-        with redlatch.Client(private_redis_url) as client:
-            for _ in range(2):
-                with client.lock(name):
-                    pass
-        return warnings_in(caplog)
+def test_full_server_refuses_jobs_but_not_caches(cache, name):
+    fill(cache)
+    with redlatch.Client(cache) as client:
+        refusal = pytest.raises(redlatch.Unavailable, match=r"is full.*eviction=accept")
+        with refusal, client.once(name, every=3600, wait=0):
+            pytest.fail("the job ran")
+        with client.lock(name):  # LRU evicts the older entries first
+            pass
 
-    assert not lock_twice()
-    evict(cache, "entry:0")
-    retry_if_slow(0.5, lock_twice)  # the agent waits this long for its first check
-    assert len(warnings_in(caplog)) == 1
+    cache.config_set("maxmemory-policy", "allkeys-lfu")
+    with redlatch.Client(cache) as client:
+        with pytest.raises(redlatch.Unavailable, match="is full"):
+            client.acquire(name, wait=0)
+
+        @client.cached(name, cache=cache, keep=60)
+        def load():
+            with pytest.raises(redlatch.Unavailable, match="is full"):
+                client.acquire(f"{name}/inner", wait=0)
+            return "loaded"
+
+        assert load() == "loaded"
+        client.forget(name, cache=cache)
 
 
-def test_waiter_warns_of_a_new_risk(cache, private_redis_url, caplog, name):
-    """While a thread waits, the agent responds only to probes."""
-    cache.set(f"lock:{name}", "another holder")  # a key without an expiry is not evicted
-    with redlatch.Client(private_redis_url) as client, ThreadPoolExecutor() as threads:
-        client.who(name)  # starts the agent while the server has free memory
-        evict(cache, "entry:0")
-        waiter = threads.submit(client.acquire, name)
-        try:
-            until(lambda: warnings_in(caplog))
-        finally:
-            cache.delete(f"lock:{name}")
-        waiter.result().release()
-    assert len(warnings_in(caplog)) == 1
+def test_option_accepts_a_full_server(cache, name):
+    fill(cache)
+    with redlatch.Client(cache, eviction="accept") as client, client.once(name, every=3600):
+        assert cache.exists(f"lock:{name}")
+
+
+def test_full_server_grants_a_converted_lock(cache, name):
+    from redlatch.redis_py import adopt
+
+    cache.config_set("maxmemory-policy", "volatile-ttl")
+    fill(cache)
+    with adopt(cache, renew="with").lock(name, timeout=7200):
+        assert cache.get(name).count(b".") >= 3  # redis-py's own token has no dots
 
 
 def test_loss_names_eviction(cache, private_redis_url, name):

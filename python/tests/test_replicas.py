@@ -1,0 +1,63 @@
+"""The options of a Redis client, and the wait for a replica."""
+
+import pytest
+
+import redlatch
+from support import until
+
+
+@pytest.fixture
+def master(private_redis_url):
+    """A client of a server whose only replica has stopped acknowledging writes."""
+    import redis
+
+    with redis.Redis.from_url(private_redis_url) as server:
+        server.config_set("repl-diskless-sync-delay", 0)
+        server.config_set("repl-timeout", 3600)
+        replica = server.connection_pool.make_connection()
+        replica.send_command("REPLCONF", "listening-port", 7001)
+        replica.send_command("PSYNC", "?", -1)
+        until(lambda: server.info("replication").get("slave0", {}).get("state") == "online")
+        replica.send_command("REPLCONF", "ACK", 1)
+        until(lambda: server.info("replication")["slave0"]["offset"])
+        yield server
+        replica.disconnect()
+
+
+def test_client_waits_for_a_replica_unless_it_opts_out(master, name):
+    refusal = pytest.raises(redlatch.Unavailable, match=r":7001 .* replicas=0")
+    with redlatch.Client(master) as client:
+        with refusal:
+            client.acquire(f"{name}/refused", wait=0)
+        client.configure(master, replicas=0)
+        with client.lock(name, wait=0):
+            assert master.exists(f"lock:{name}")
+
+
+def test_converted_lock_waits_for_a_replica_unless_it_opts_out(master, name):
+    from redlatch.redis_py import adopt
+
+    with adopt(master, renew="with", replicas=0).lock(name, timeout=60):
+        assert master.exists(name)
+    assert "cmdstat_wait" not in master.info("commandstats")
+
+    import redis
+
+    with pytest.raises(redis.RedisError, match="replicas=0"):
+        adopt(master, renew="with").lock(name, timeout=60).acquire(blocking=False)
+
+
+@pytest.mark.parametrize(
+    ("options", "error", "message"),
+    [
+        ({"replicas": -1}, ValueError, "replicas must be"),
+        ({"replicas": True}, ValueError, "replicas must be"),
+        ({"replicas": "0&db=1"}, ValueError, "replicas must be"),
+        ({"eviction": True}, ValueError, "eviction must be"),
+        ({"restore": "no"}, TypeError, "restore must be"),
+        ({"replicas": 0, "restore": False}, ValueError, "replicas=0&restore=false in the URL"),
+    ],
+)
+def test_invalid_options(options, error, message):
+    with pytest.raises(error, match=message):
+        redlatch.Client("redis://localhost", **options)
