@@ -27,6 +27,9 @@ func TestPlannedFailoverLosesNoLock(t *testing.T) {
 				defer close(moved)
 				r.Moved(r.FailOver())
 			}()
+			if c.replicas > 1 { // until one has left, the other can acknowledge a write that it never gets
+				eventually(t, "the promotion", func() bool { return replicationOf(t, r.Nodes[0]).Online() < c.replicas })
+			}
 			var granted []string
 			for after := 0; after < 5; time.Sleep(20 * time.Millisecond) {
 				s, name := running, ownName()

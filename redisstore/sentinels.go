@@ -29,36 +29,39 @@ const (
 
 // A sentinelReport is what one Sentinel knows about a service.
 type sentinelReport struct {
-	err       error
 	master    map[string]string // from the start of a promotion, this is the promoted replica
 	replicas  int               // those that follow the master and have not failed
 	sentinels int               // including this one
-	informed  bool              // it reaches the master, and no majority of Sentinels is out of its reach
+
+	// informed means that no failover can be under way without this Sentinel. Either it knows no replica,
+	// or it reaches the master and at least half of the Sentinels.
+	informed bool
 }
 
+// querySentinel returns an empty report if the Sentinel does not respond, or denies a command.
 func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service string) sentinelReport {
 	// A failover that ends between the first two calls is then visible in one of them.
 	replicas, err := sentinel.Replicas(ctx, service).Result()
 	if err != nil {
-		return sentinelReport{err: err}
+		return sentinelReport{}
 	}
 	master, err := sentinel.Master(ctx, service).Result()
 	if err != nil {
-		return sentinelReport{err: err}
+		return sentinelReport{}
 	}
 	others, err := sentinel.Sentinels(ctx, service).Result()
 	if err != nil {
-		return sentinelReport{err: err}
+		return sentinelReport{}
 	}
 	if i := slices.IndexFunc(replicas, func(r map[string]string) bool { return hasFlag(r, "promoted") }); i >= 0 {
 		master = replicas[i]
 	}
 	r := sentinelReport{master: master, sentinels: len(others) + 1}
+	unreachable := len(slices.DeleteFunc(others, isReachable))
+	r.informed = len(replicas) == 0 || (isReachable(master) && 2*unreachable <= r.sentinels)
 	r.replicas = countReplicas(slices.DeleteFunc(replicas, func(r map[string]string) bool {
 		return hasFlag(r, "promoted") || hasFlag(r, "s_down") || r["master-link-status"] != "ok"
 	}))
-	unreachable := len(slices.DeleteFunc(others, isReachable))
-	r.informed = isReachable(master) && 2*unreachable <= r.sentinels
 	return r
 }
 
@@ -107,7 +110,7 @@ collect:
 		case <-ctx.Done():
 			break collect
 		}
-		if r.err != nil {
+		if r.master["runid"] == "" { // the query failed, or the Sentinel has never reached its master
 			continue
 		}
 		if responses++; responses == 1 {

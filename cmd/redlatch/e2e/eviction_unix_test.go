@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	evictionWarning = "can evict locks"
+	evictionRefusal = "the server is full and deletes keys"
 	evictionCause   = "probably evicted"
 )
 
@@ -29,12 +29,18 @@ var cacheConfig = servertest.RedisConfig{
 	Args: []string{"--maxmemory", "8mb", "--maxmemory-policy", "volatile-lru", "--rename-command", "CONFIG", ""},
 }
 
-// fillCache writes cache entries with the hash tag until the server has evicted keys. It then
-// deletes the entries, so that no further key is evicted.
+// fillCache makes the server evict keys. It then frees the memory, so that no further key is evicted.
 func fillCache(t *testing.T, server *servertest.RedisServer, tag string) {
 	t.Helper()
+	servertest.MustDo(t, server, keepCacheFull(t, server, tag)...)
+}
+
+// keepCacheFull writes cache entries with the hash tag until the server has evicted keys. It returns the
+// command that deletes them.
+func keepCacheFull(t *testing.T, server *servertest.RedisServer, tag string) (deletion []string) {
+	t.Helper()
 	value := strings.Repeat("x", 100<<10)
-	deletion := []string{"DEL"}
+	deletion = []string{"DEL"}
 	servertest.Eventually(t, waitTimeout, "keys to be evicted", func() bool {
 		for range 100 {
 			key := "{" + tag + "}" + strconv.Itoa(len(deletion))
@@ -43,7 +49,7 @@ func fillCache(t *testing.T, server *servertest.RedisServer, tag string) {
 		}
 		return server.Info("stats")["evicted_keys"] != "0"
 	})
-	servertest.MustDo(t, server, deletion...)
+	return deletion
 }
 
 // startCacheQuorum starts a Redlock quorum of caches.
@@ -61,28 +67,14 @@ func startCacheQuorum(t *testing.T) (url string, servers []*servertest.RedisServ
 	return "redlock://" + strings.Join(hosts, ",") + "?node_timeout=1m", servers
 }
 
-// wantEvictionWarning checks that a command warns of eviction once, and returns its messages.
-func wantEvictionWarning(t *testing.T, store string, args ...string) (messages string) {
+// wantEvictionRefusal checks that a command fails before its work, with the remedy.
+func wantEvictionRefusal(t *testing.T, store string, args ...string) {
 	t.Helper()
-	checkTimeout := 500 * time.Millisecond
-	if strings.HasPrefix(store, "redlock:") {
-		checkTimeout /= 5 // the time for the last server, once a majority has responded
+	p := start(t, store, append(args, "--", "echo", "ran")...).want(codeUnavailable)
+	if p.out.String() != "" {
+		t.Errorf("%q ran on a full server", args)
 	}
-	servertest.RetryIfSlow(t, checkTimeout, func() error {
-		p := start(t, store, args...)
-		if code := p.code(); code != 0 && code != codeHeld { // a quorum's release can outlast the last attempt
-			t.Fatalf("%q: exit code %d, messages = %q", args, code, p.err.String())
-		}
-		messages = p.err.String()
-		if !strings.Contains(messages, evictionWarning) {
-			return fmt.Errorf("%q: messages = %q, want a warning of eviction", args, messages)
-		}
-		return nil
-	})
-	if strings.Count(messages, evictionWarning) > 1 {
-		t.Errorf("%q: messages = %q, want one warning", args, messages)
-	}
-	return messages
+	wantContains(t, strings.Join(strings.Fields(p.err.String()), " "), evictionRefusal, "volatile-lru", "eviction=accept")
 }
 
 func wantQuietRun(t *testing.T, store string) {
@@ -92,97 +84,56 @@ func wantQuietRun(t *testing.T, store string) {
 	}
 }
 
-func TestShortCommandsWarnOfEviction(t *testing.T) {
+func TestFullServerRefusesCommands(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, cacheConfig)
 	store := server.URL()
 	wantQuietRun(t, store)
 
-	fillCache(t, server, "a")
-	wantContains(t, wantEvictionWarning(t, store, "run", "-q", "x", "--", "true"), "volatile-lru", "noeviction")
-	wantEvictionWarning(t, store+"?plain=true", "run", "-q", "x", "--", "true")
-	wantEvictionWarning(t, store, "run", "-q", "--on-unavailable=local", "x", "--", "true")
-	start(t, store, "once", "--every", "1h", "report", "--", "true").want(0)
-	wantEvictionWarning(t, store, "once", "-q", "--every", "1h", "report", "--", "false") // skipped
-
+	freeMemory := keepCacheFull(t, server, "a")
+	wantEvictionRefusal(t, store, "run", "x")
+	wantEvictionRefusal(t, store+"?plain=true", "run", "x")
+	wantEvictionRefusal(t, store+"?replicas=0", "once", "--every", "1h", "report")
+	wantQuietRun(t, store+"?eviction=accept")
+	start(t, store, "pause", "report", "--reason", "the cache is full").want(0)
 	do(t, server, "ACL SETUSER limited on >secret ~* &* +@all -info")
 	wantQuietRun(t, "redis://limited:secret@"+server.Addr())
+
+	servertest.MustDo(t, server, freeMemory...)
+	wantQuietRun(t, store)
 }
 
-func TestCommandWarnsBeforeTheFirstEviction(t *testing.T) {
+func TestEachTopologyTreatsAFullServer(t *testing.T) {
 	t.Parallel()
-	server := servertest.Redis(t, servertest.RedisConfig{})
-	do(t, server, "SETRANGE data 50000000 x")
-	used, err := strconv.Atoi(server.Info("memory")["used_memory"])
-	if err != nil {
-		t.Fatal(err)
-	}
-	do(t, server, "CONFIG SET maxmemory "+strconv.Itoa(used/95*100))
-	wantQuietRun(t, server.URL())
-
-	do(t, server, "CONFIG SET maxmemory-policy volatile-lru")
-	wantContains(t, wantEvictionWarning(t, server.URL(), "run", "-q", "x", "--", "true"), "% full")
-}
-
-func TestEveryServerIsCheckedForEviction(t *testing.T) {
-	t.Parallel()
-	run := []string{"run", "-q", "x", "--", "true"}
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
 		cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute, Redis: cacheConfig})
-		store := "redis+cluster://" + cluster.Master("lock:x").Addr()
-		wantQuietRun(t, store)
-		tag := "a"
-		for cluster.Master(tag) == cluster.Master("lock:x") {
-			tag += "a"
+		name := "x"
+		for cluster.Master("lock:"+name) == cluster.Master("lock:quiet") {
+			name += "x"
 		}
-		fillCache(t, cluster.Master(tag), tag)
-		wantContains(t, wantEvictionWarning(t, store, run...), cluster.Master(tag).Addr()+" "+evictionWarning)
+		store := "redis+cluster://" + cluster.Nodes[0].Addr()
+		keepCacheFull(t, cluster.Master("lock:"+name), "lock:"+name)
+		wantEvictionRefusal(t, store, "run", name)
+		wantQuietRun(t, store)
 	})
 	t.Run("sentinel", func(t *testing.T) {
 		t.Parallel()
 		r := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, Sentinels: 1, DownAfter: time.Minute, Redis: cacheConfig})
-		fillCache(t, r.Master(), "a")
-		wantEvictionWarning(t, "redis+sentinel://"+r.SentinelAddrs()[0]+"/"+servertest.Service, run...)
-	})
-	t.Run("redlock", func(t *testing.T) {
-		t.Parallel()
-		store, servers := startCacheQuorum(t)
-		wantQuietRun(t, store)
-		fillCache(t, servers[2], "a")
-		warning := servers[2].Addr() + " " + evictionWarning
-		wantContains(t, wantEvictionWarning(t, store, run...), warning)
-
-		servers[0].Stop() // a hung server must not hide the report of another
-		agent, _ := startAgent(t)
-		response := agent.send(`{"id":1,"op":"hello","protocol":1,"store":%q}`, store).expect(`"version"`)
-		servertest.Eventually(t, waitTimeout, "the agent's warning", func() bool {
-			response += agent.send(`{"id":2,"op":"ping"}`).expect()
-			return strings.Contains(response, warning)
-		})
+		keepCacheFull(t, r.Master(), "a")
+		wantEvictionRefusal(t, "redis+sentinel://"+r.SentinelAddrs()[0]+"/"+servertest.Service, "run", "x")
 	})
 }
 
-func TestLongRunningProcessesNoticeEviction(t *testing.T) {
+func TestServeNoticesEviction(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, cacheConfig)
-	agent, _ := startAgent(t)
-	if hello := agent.send(`{"id":1,"op":"hello","protocol":1,"store":%q}`, server.URL()).expect(`"version"`); strings.Contains(hello, "warnings") {
-		t.Errorf("hello = %s, want no warnings", hello)
-	}
-	leader := start(t, server.URL(), "elect", "-q", "--ttl", longTTL, "x", "--", "sh", "-c", "echo started; exec sleep 1000")
-	leader.waitFor(&leader.out, "started")
 	e := startExporter(t, server.URL())
 	e.waitForText("metrics", "redlatch_eviction_risk 0")
 
 	fillCache(t, server, "a")
 	e.waitForText("metrics", "redlatch_eviction_risk 1")
 	wantContains(t, e.waitForText("", "Locks can be evicted"), "volatile-lru")
-	servertest.Eventually(t, waitTimeout, "the agent's warning", func() bool {
-		return strings.Contains(agent.send(`{"id":2,"op":"ping"}`).expect(), evictionWarning)
-	})
-	leader.waitFor(&leader.err, evictionWarning)
-	e.waitFor(&e.err, evictionWarning)
 }
 
 func TestServeDoesNotCallAnUnreadableServerSafe(t *testing.T) {
