@@ -32,7 +32,7 @@ var (
 		{withoutPush, "+publish +subscribe +unsubscribe +pubsub|numsub"},
 		{"", "+ping"},
 		{"connections use an older protocol", "+hello"},
-		{"failovers are unprotected, restarts and evictions go unnoticed, and the server cannot vote in a quorum", "+info"},
+		{"failovers are unprotected, locks are not restored, evictions go unnoticed, and the server cannot vote in a quorum", "+info"},
 		{withoutNames, "+sadd +srem +sscan +zrangebyscore +zremrangebyscore"},
 		{withoutRedisson, "+hscan"},
 	}

@@ -20,7 +20,8 @@ var guaranteeTests = map[string][]guaranteeTest{
 	"One holder at a time": {
 		{"Redis, one server", "redisstore", "TestModesExcludeEachOtherUnderChaos"},
 		{"Redis, one server", "verify/torture", "TestShortLeasesUnderAllFaults"},
-		{"Sentinel, or a promoted replica", "verify/failover", "TestAsyncFailoverAllowsTwoHolders"},
+		{"Sentinel, or a promoted replica", "redisstore", "TestPlannedFailoverLosesNoLock"},
+		{"Sentinel, or a promoted replica", "redisstore", "TestDefaultRuleBehindOneAddress"},
 		{"Sentinel, or a promoted replica", "verify/failover", "TestOneOfTwoReplicasIsNotEnough"},
 		{"the same, with `replicas=all`", "verify/failover", "TestStrictFailoverPreservesExclusion"},
 		{"Cluster", "redisstore", "TestLockSurvivesMigrationAndFailover"},
