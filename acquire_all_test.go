@@ -329,3 +329,20 @@ func TestLockAllWaitsForAnOutageOnlyOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestLockAllStaysInOrderWhileItHasToWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, acquired := memstore.New(), 0
+		l := locker(t, store, redlatch.Config{Observer: redlatch.Observer{Acquired: func(redlatch.Event) { acquired++ }}})
+		rival := locker(t, store, redlatch.Config{})
+		const calls = 3
+		for range calls {
+			held := mustLock(t, rival, "a", redlatch.Options{})
+			time.AfterFunc(5*time.Second, func() { mustUnlock(t, held) })
+			mustUnlock(t, must(l.LockAll(t.Context(), []string{"a", "b"}, redlatch.Options{})))
+		}
+		if discarded := acquired - 2*calls; discarded != 1 {
+			t.Errorf("%d tries were discarded, want only the first", discarded)
+		}
+	})
+}

@@ -33,6 +33,8 @@ type hold struct {
 	slots, weight int32 // less than lease.Whole
 	shared        bool
 
+	waited bool // its acquisition found the lock held
+
 	ctxMu        sync.Mutex
 	reportedLost bool
 	cause        error // why the context ended
