@@ -106,7 +106,9 @@ func (i *identity) record(info string, err error, age time.Duration) (changed bo
 	if i.s.kind.Cluster != nil {
 		grace += max(clusterStartDelay-node.Uptime, 0)
 	}
-	i.graceEnd.Store(int64(elapsed.Now().Add(grace)))
+	if i.s.restores() {
+		i.graceEnd.Store(int64(elapsed.Now().Add(grace)))
+	}
 	return true
 }
 

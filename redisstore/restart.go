@@ -43,10 +43,10 @@ var errRestarted = &driver.Fault{
 	Err: errors.New("the server has just restarted, and holders are restoring their locks: try again in a few seconds"),
 }
 
-// identityOf returns the identity of a lock key's server, or nil if restarts are ignored. It also
+// identityOf returns the identity of a lock key's server, or nil for a member of a quorum. It also
 // returns nil if a Cluster's lookup fails, which the caller's own lookup reports.
 func (s *Store) identityOf(ctx context.Context, lock string) *identity {
-	if !s.restores() {
+	if s.votes.Load() {
 		return nil
 	}
 	if s.kind.Cluster == nil {
@@ -68,7 +68,7 @@ func (s *Store) identityOf(ctx context.Context, lock string) *identity {
 // restore their locks. If the server lacks the script, acquire is called again.
 func (s *Store) admit(ctx context.Context, lock string, acquire func(context.Context) error) error {
 	i := s.identityOf(ctx, lock)
-	if i == nil {
+	if i == nil || !s.restores() {
 		return acquire(ctx)
 	}
 	if !i.disconnected.Load() && !i.inGrace() {
@@ -150,7 +150,7 @@ const watchInterval = 500 * time.Millisecond
 // watchRestarts looks for restarts while the Store has claims. Like watchBreaks, it is called only for
 // locks that are held longer than indexPause.
 func (s *Store) watchRestarts() {
-	if !s.Wanted() || !s.restores() || !s.restarts.watching.CompareAndSwap(false, true) {
+	if !s.Wanted() || s.votes.Load() || !s.restarts.watching.CompareAndSwap(false, true) {
 		return
 	}
 	s.spawn(func() {
@@ -168,7 +168,7 @@ func (s *Store) watchRestarts() {
 // learn queries the run_id at the first claim on a server. The uptime is too coarse to show a restart
 // that follows at once.
 func (i *identity) learn() {
-	if i.s.Wanted() && i.s.restores() {
+	if i.s.Wanted() && !i.s.votes.Load() {
 		i.check()
 	}
 }

@@ -19,7 +19,7 @@ const restoreTimeout = time.Second
 // renewOrRestore renews refs, which are all on one server, and restores those that the server has lost
 // in a restart. A second renewal then decides their outcome, and waits for replicas.
 func (s *Store) renewOrRestore(ctx context.Context, refs []driver.Ref) []driver.Outcome {
-	restores := s.identityOf(ctx, s.keys.lock(refs[0].Name)) != nil // also watches a resumed hold's server
+	s.identityOf(ctx, s.keys.lock(refs[0].Name)) // a resumed hold's server must be watched too
 	outcomes := s.renewOrSplit(ctx, refs)
 	var lost []int
 	for i, out := range outcomes {
@@ -28,7 +28,7 @@ func (s *Store) renewOrRestore(ctx context.Context, refs []driver.Ref) []driver.
 			lost = append(lost, i)
 		}
 	}
-	if len(lost) == 0 || !restores {
+	if len(lost) == 0 || !s.restores() {
 		return outcomes
 	}
 	limited, cancel := context.WithTimeout(ctx, s.restarts.timeout)

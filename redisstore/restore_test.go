@@ -298,11 +298,12 @@ func TestStoreDoesNotWaitForHolders(t *testing.T) {
 // The hold is too young for a subscription, or the Store has none.
 func TestRestartIsReportedWithoutASubscription(t *testing.T) {
 	t.Parallel()
-	for _, poll := range []bool{false, true} {
+	for _, o := range []Options{{}, {Poll: true}, {Poll: true, NoRestore: true}} {
 		server := serveInTime(t)
-		s := newStore(t, server.Addr(), Options{Poll: poll})
+		s := newStore(t, server.Addr(), o)
 		all := told(t, s)
 		acquire(t, s, "n")
+		known(t, s)
 		server.Restart()
 		mustReceive(t, all, "the server restarted")
 	}

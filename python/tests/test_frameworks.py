@@ -89,7 +89,7 @@ def test_fastapi_scheduler_survives_faults(monkeypatch, restartable_redis):
             time.sleep(0.01)
 
     terms = []
-    monkeypatch.setenv("REDLATCH_URL", restartable_redis.url)
+    monkeypatch.setenv("REDLATCH_URL", restartable_redis.url + "?restore=false")
     monkeypatch.setenv("REDLATCH_TTL", "6s")  # a renewal notices the restart at the latest
     with serving("uvicorn --fd {fd} api:app"), serving("uvicorn --fd {fd} api:app"):
         next_leader()

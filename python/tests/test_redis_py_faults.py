@@ -126,9 +126,6 @@ async def test_locks_survive_a_restart(tmp_path, request):
         return reads["calls"] >= len(kinds)
 
     async with twins_on(topology) as twins:
-        # The agent detects a restart only if it has read the server's run_id before.
-        with server.connect() as admin, admin.monitor() as monitor, twins.client.lock("first"):
-            until(lambda: monitor.next_command()["command"] == "info server")
         await twins.acquire(kinds)
         topology.restart()
         until(agent_has_checked_every_lock)

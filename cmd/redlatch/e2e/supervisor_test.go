@@ -149,19 +149,20 @@ func TestTheCommandEndsBeforeItsLeaseWhenTheStoreIsGone(t *testing.T) {
 func TestStoreLosesLock(t *testing.T) {
 	t.Parallel()
 	for what, c := range map[string]struct {
+		query   string
 		fault   func(t *testing.T, server *servertest.RedisServer)
 		message string
 	}{
-		"it was overwritten": {func(t *testing.T, server *servertest.RedisServer) {
+		"it was overwritten": {"", func(t *testing.T, server *servertest.RedisServer) {
 			if _, err := server.Do("SET", "lock:x", "somebody else's"); err != nil {
 				t.Fatal(err)
 			}
 		}, "another program"},
-		"it was restarted empty": {func(t *testing.T, server *servertest.RedisServer) {
+		"it was restarted empty": {"?restore=false", func(t *testing.T, server *servertest.RedisServer) {
 			server.Kill()
 			server.Restart()
 		}, "LOST x after"},
-		"it was flushed": {func(t *testing.T, server *servertest.RedisServer) {
+		"it was flushed": {"", func(t *testing.T, server *servertest.RedisServer) {
 			if _, err := server.Do("FLUSHALL"); err != nil {
 				t.Fatal(err)
 			}
@@ -170,7 +171,7 @@ func TestStoreLosesLock(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
 			server := servertest.Redis(t, servertest.RedisConfig{})
-			p := start(t, server.URL(), "run", "--grace", "0.2", "-c", ignoresTerm, "x")
+			p := start(t, server.URL()+c.query, "run", "--grace", "0.2", "-c", ignoresTerm, "x")
 			group := p.printedPID()
 			c.fault(t, server)
 			p.want(codeLost)
