@@ -110,10 +110,12 @@ def test_hold_moves_between_threads_and_loops() -> None:
 @pytest.mark.parametrize("cause", [lose, kill_agent])
 def test_loss_cancels_the_block(cause: Callable[[redlatch.Held], None]) -> None:
     async def main() -> None:
+        notified: list[redlatch.Held] = []
         with pytest.raises(redlatch.LockLost):
-            async with redlatch.lock("x", ttl=LONG) as held:
+            async with redlatch.lock("x", ttl=LONG, on_lost=notified.append) as held:
                 cause(held)
                 await asyncio.Event().wait()
+        assert notified == [held]
         await asyncio.sleep(0)
         if sys.version_info >= (3, 11):
             assert not any(task.cancelling() for task in asyncio.all_tasks())

@@ -115,8 +115,8 @@ def test_block_continues_with_warn_or_a_function(on_lost, stopped, caplog):
     assert not stopped and "lost" in caplog.text
 
 
-@pytest.mark.parametrize(("on_lost", "is_stopped"), [(None, True), (id, False), ("warn", False)])
-def test_asynchronous_block_continues_with_warn_or_a_function(on_lost, is_stopped, stopped):
+@pytest.mark.parametrize(("on_lost", "is_stopped"), [(None, True), (id, True), ("warn", False)])
+def test_asynchronous_block_continues_only_with_warn(on_lost, is_stopped, stopped):
     async def main():
         async with redlatch.lock("x", ttl=LONG, on_lost=on_lost) as held:
             await asyncio.to_thread(watch_for_loss(held).wait)

@@ -60,7 +60,7 @@ var pythonMutants = []Mutant{
 	// Safeguard: Its thread raises the interrupt, and only inside the with statement.
 	{
 		Name: "a block is not interrupted by default",
-		File: "python/src/redlatch/_claim.py", Func: "Claim.stops_block",
+		File: "python/src/redlatch/_holds/_blocks.py", Func: "Block.__enter__",
 		Old: `(None, "interrupt")`, New: `("interrupt",)`,
 		Pytest: "test_interrupts.py::test_block_is_stopped_by_default",
 	},

@@ -36,11 +36,6 @@ class Claim(NamedTuple):
         names: list[str] = self.fields.get("names") or [self.name]
         return names
 
-    @property
-    def stops_block(self) -> bool:
-        """Whether a loss interrupts or cancels the claim's block."""
-        return self.on_lost in (None, "interrupt")
-
     def with_name(self, name: str) -> "Claim":
         """Return a copy with another name. It is faster than _replace."""
         return Claim(self.op, name, *self[2:])
