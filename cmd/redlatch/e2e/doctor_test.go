@@ -208,11 +208,13 @@ func TestDoctorWithReplicas(t *testing.T) {
 		return strings.Contains(master.Info("replication")["slave0"], "state=online")
 	})
 	wantContains(t, waitForCheck(t, replica.URL(), "role", "fail").fix, master.Addr())
-	bare := waitForCheck(t, master.URL(), "replicas", "warn")
-	wantContains(t, bare.reason, "1 online", "min-replicas-to-write is 0")
-	if !strings.HasPrefix(bare.fix, "set replicas=1&ttl=60s in the URL") {
-		t.Errorf("with one replica, the fix is %q, want one that affects only locks", bare.fix)
-	}
+	wantContains(t, waitForCheck(t, master.URL(), "replicas", "ok").reason, "1 online", "wait for one")
+	wantContains(t, waitForCheck(t, master.URL()+"?replicas=0", "replicas", "warn").fix, "remove replicas=0")
+	do(t, master, "ACL SETUSER nowait on >secret ~* &* +@all -wait")
+	denied := waitForCheck(t, "redis://nowait:secret@"+master.Addr(), "replicas", "warn")
+	wantContains(t, denied.reason+denied.fix, "failovers are unprotected", "+wait")
+	do(t, master, "ACL SETUSER noinfo on >secret ~* &* +@all -info")
+	wantContains(t, waitForCheck(t, "redis://noinfo:secret@"+master.Addr(), "replicas", "unknown").reason, "failovers are then unprotected")
 	do(t, master, "CONFIG SET min-replicas-to-write 1")
 	servertest.Eventually(t, waitTimeout, "the replica to count", func() bool {
 		return master.Info("replication")["min_slaves_good_slaves"] == "1"
@@ -558,7 +560,7 @@ func TestDoctorOfSentinel(t *testing.T) {
 	r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: failoverTimeout})
 	store := "redis+sentinel://" + strings.Join(r.SentinelAddrs(), ",") + "/" + servertest.Service
 	found := examine(t, store)
-	if found["sentinels"].result != "ok" || found["fail-over"].result != "warn" || found["strict"].result != "warn" || found["lock"].result != "ok" || found["rights"].result != "ok" {
+	if found["sentinels"].result != "ok" || found["fail-over"].result != "warn" || found["strict"].result != "ok" || found["lock"].result != "ok" || found["rights"].result != "ok" {
 		t.Errorf("output = %v", found)
 	}
 	servertest.Eventually(t, waitTimeout, "the checks to pass with replica acknowledgment", func() bool { // a busy machine can exceed the one-second timeout
@@ -583,8 +585,8 @@ func TestDoctorOfACluster(t *testing.T) {
 		}
 	}
 	wantContains(t, found["fail-over"].fix, "ttl=60s")
-	if found["strict"].result != "warn" {
-		t.Errorf("without replica acknowledgment: got %+v", found["strict"])
+	if found["strict"].result != "ok" {
+		t.Errorf("with the default rule: got %+v", found["strict"])
 	}
 	wantContains(t, waitForCheck(t, c.Nodes[0].URL(), "mode", "fail").fix, "redis+cluster://")
 	wantContains(t, waitForCheck(t, store+"?plain=true", "pubsub", "ok").reason, "plain mode")

@@ -95,7 +95,7 @@ func TestFullServerRefusesCommands(t *testing.T) {
 	wantEvictionRefusal(t, store+"?plain=true", "run", "x")
 	wantEvictionRefusal(t, store+"?replicas=0", "once", "--every", "1h", "report")
 	wantQuietRun(t, store+"?eviction=accept")
-	start(t, store, "pause", "report", "--reason", "the cache is full").want(0)
+	start(t, store, "pause", "report", "--for", "1h", "--reason", "the cache is full").want(0)
 	do(t, server, "ACL SETUSER limited on >secret ~* &* +@all -info")
 	wantQuietRun(t, "redis://limited:secret@"+server.Addr())
 

@@ -134,7 +134,7 @@ func Gather(ctx context.Context, s Server) *Facts {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	f.info(ctx, s.Client)
-	if hangup.Conn(f.InfoErr) { // a server at its connection limit may have accepted only the Store's connection
+	if hangup.Conn(f.InfoErr) || driver.Outage(f.InfoErr) { // a server at its connection limit may have accepted only the Store's connection
 		f.Reach = f.InfoErr
 		return f
 	}

@@ -86,7 +86,6 @@ func TestReplicasFixSuitsURL(t *testing.T) {
 	for want, required := range map[string]Requirements{
 		"set replicas=1&ttl=60s in": {TTL: 30 * time.Second},
 		"set replicas=1 in":         {TTL: time.Hour},
-		"remove plain=true":         {Plain: true},
 		"set replicas=all":          {Sentinel: true},
 		"each master":               {Cluster: true},
 	} {
@@ -128,7 +127,9 @@ func TestSentinels(t *testing.T) {
 		"no time to restart":     {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 56 * time.Second, Replicas: -1}, "fail-over", Warn},
 		"a late rejoin":          {[]SentinelStatus{{"s1", reply("down-after-milliseconds", "25000"), nil}}, Requirements{TTL: time.Minute, Replicas: -1}, "fail-over", Warn},
 		"no wait for the rejoin": {[]SentinelStatus{{"s1", reply("down-after-milliseconds", "25000"), nil}}, Requirements{TTL: time.Minute}, "fail-over", OK},
-		"replicas not required":  {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{}, "strict", Warn},
+		"replicas not required":  {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{Replicas: -2}, "strict", Warn},
+		"no scripts":             {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{Plain: true}, "strict", Warn},
+		"the default rule":       {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{}, "strict", OK},
 		"replicas required":      {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{Replicas: -1}, "strict", OK},
 	} {
 		c.requirements.SurvivableOutage = halfTTL
@@ -156,8 +157,8 @@ func TestClusters(t *testing.T) {
 		"default failover":       {healthy, nil, 15 * time.Second, "fail-over", Warn},
 		"no replica to promote":  {healthy + "cluster_known_nodes:3\r\ncluster_size:3\r\n", nil, 15 * time.Second, "fail-over", OK},
 		"timeout unknown":        {healthy, nil, 0, "fail-over", Unknown},
-		"replicas not required":  {healthy, nil, 0, "strict", Warn},
-		"replicas":               {healthy + "cluster_known_nodes:6\r\ncluster_size:3\r\n", nil, 0, "strict", Warn},
+		"replicas unknown":       {healthy, nil, 0, "strict", OK},
+		"replicas":               {healthy + "cluster_known_nodes:6\r\ncluster_size:3\r\n", nil, 0, "strict", OK},
 		"no replica":             {healthy + "cluster_known_nodes:3\r\ncluster_size:3\r\n", nil, 0, "strict", OK},
 	} {
 		if got := findingOf(t, Cluster(c.info, c.err, c.nodeTimeout, Requirements{TTL: 30 * time.Second, SurvivableOutage: halfTTL}), c.check); got.Result != c.want {

@@ -82,6 +82,7 @@ func TestEveryHintRule(t *testing.T) {
 		{errors.New("ERR DB index is out of range"), "selects a database"},
 		{errors.New("ERR unknown command 'sentinel'"), "26379"},
 		{errors.New("ERR unknown command 'time'"), "redis+sentinel://"},
+		{errors.New("to accept that risk, set replicas=0"), ""},
 		{errors.New("OOM command not allowed"), "maxmemory"},
 		{errors.New("READONLY You can't write"), "is a replica"},
 		{errors.New("MISCONF Errors writing"), "disk"},
