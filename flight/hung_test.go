@@ -19,9 +19,9 @@ func TestHungLoadDelaysOthersForAMinute(t *testing.T) {
 		for _, sameProcess := range []bool{true, false} {
 			synctest.Test(t, func(t *testing.T) {
 				store, cache := memstore.New(), new(mapCache)
-				var warnings []string
+				warnings := make(chan string, 10)
 				newHost := func() func(context.Context, string, time.Duration, func(context.Context) (string, error)) (string, error) {
-					g := group(t, store, "host", flight.Options{Warn: func(err error) { warnings = append(warnings, err.Error()) }})
+					g := group(t, store, "host", flight.Options{Warn: func(err error) { warnings <- err.Error() }})
 					if api == "Group" {
 						return g.Do
 					}
@@ -47,8 +47,8 @@ func TestHungLoadDelaysOthersForAMinute(t *testing.T) {
 				if got, err := first(t.Context(), "x", 2*time.Hour, constant("third")); got != "new" || err != nil {
 					t.Errorf("%s: %q, %v; want the value of the later load", api, got, err)
 				}
-				if len(warnings) != 1 || !strings.Contains(warnings[0], "MaxHold") {
-					t.Errorf("%s: warnings %q, want one that names MaxHold", api, warnings)
+				if n := len(warnings); n != 1 || !strings.Contains(<-warnings, "MaxHold") {
+					t.Errorf("%s: %d warnings, want one that names MaxHold", api, n)
 				}
 			})
 		}
