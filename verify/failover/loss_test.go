@@ -23,10 +23,10 @@ func startPair(t *testing.T) (servers *servertest.Replicated, replica *servertes
 	return servers, servers.Nodes[1]
 }
 
-// newLocker returns a Locker that retries while the server is unavailable.
+// newLocker returns a Locker that waits for no replica, and retries while the server is unavailable.
 func newLocker(t *testing.T, c redis.UniversalClient, cfg redlatch.Config) *redlatch.Locker {
 	t.Helper()
-	store, err := redisstore.New(c, redisstore.Options{})
+	store, err := redisstore.New(c, redisstore.Options{Replicas: redisstore.NoReplicas})
 	if err != nil {
 		t.Fatal(err)
 	}

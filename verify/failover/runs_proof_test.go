@@ -31,7 +31,7 @@ type run struct {
 func newRun(t *testing.T, o redisstore.Options) *run {
 	r := &run{t: t, scenario: &scenario{Options: Options{Log: t.Logf}, servers: servertest.Sentinel(t, servertest.ReplicatedConfig{})}}
 	r.a = r.party(r.sentinels(), o)
-	r.b = r.party(r.sentinels(), redisstore.Options{})
+	r.b = r.party(r.sentinels(), none)
 	return r
 }
 
@@ -101,10 +101,13 @@ func (r *run) cutOne(master, replica *servertest.RedisServer) {
 	})
 }
 
-var all = redisstore.Options{Replicas: redisstore.AllReplicas}
+var (
+	all  = redisstore.Options{Replicas: redisstore.AllReplicas}
+	none = redisstore.Options{Replicas: redisstore.NoReplicas}
+)
 
 func TestUnreplicatedLockIsAcquiredTwice(t *testing.T) {
-	r := newRun(t, redisstore.Options{})
+	r := newRun(t, none)
 	master := r.scenario.servers.Master()
 	r.scenario.servers.Cut(master)
 	first := r.take(r.a, time.Minute)
@@ -182,8 +185,8 @@ func TestOneOfTwoReplicasIsNotEnough(t *testing.T) {
 
 // The holder is partitioned with the old master and keeps renewing there.
 func TestHolderOnOldMasterMissesLoss(t *testing.T) {
-	r := newRun(t, redisstore.Options{})
-	first, second := r.splitBrain(redisstore.Options{})
+	r := newRun(t, none)
+	first, second := r.splitBrain(none)
 	time.Sleep(2 * pinned)
 	if !first.Valid() || !second.Valid() {
 		t.Error("a holder detected the loss; the scenario is ineffective")
@@ -191,7 +194,7 @@ func TestHolderOnOldMasterMissesLoss(t *testing.T) {
 }
 
 func TestStrictHolderOnOldMasterStopsInTime(t *testing.T) {
-	r := newRun(t, redisstore.Options{})
+	r := newRun(t, none)
 	if first, _ := r.splitBrain(redisstore.Options{Replicas: redisstore.AllReplicas}); first.Valid() {
 		t.Error("lock has two holders")
 	}
