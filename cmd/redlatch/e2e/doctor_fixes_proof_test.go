@@ -62,6 +62,15 @@ func (f *fixTarget) setParameters(query string) {
 
 func (f *fixTarget) editURL(fix string) { f.setParameters(partOf(f.t, fix, `set (\S+) in the URL`)) }
 
+// restoreDefaultReplicas adds replicas=0 to the URL, and applies the fix of each check that objects.
+func (f *fixTarget) restoreDefaultReplicas() {
+	original := f.store
+	for _, check := range []string{"strict", "replicas"} {
+		f.store = original + "&replicas=0"
+		f.applyFix(check, func(fix string) { f.store = strings.TrimSuffix(f.store, "&"+partOf(f.t, fix, `remove ([^;]+)`)) })
+	}
+}
+
 func awaitReplicas(t *testing.T, master *servertest.RedisServer, n int) {
 	t.Helper()
 	servertest.Eventually(t, waitTimeout, fmt.Sprint(n, " replicas to be online"), func() bool {
@@ -107,8 +116,7 @@ func TestDoctorFixesOnRedis(t *testing.T) {
 		commands   string // a pattern for the commands in the fix
 		parameters string // a pattern for the URL's parameters in the fix
 	}{
-		"one replica":          {replicas: 1, check: "replicas", parameters: `set (\S+) in the URL`},
-		"two replicas":         {replicas: 2, check: "replicas", commands: whole},
+		"WAIT is denied":       {replicas: 1, broken: "ACL SETUSER app -wait", check: "replicas", commands: grant},
 		"too few are awaited":  {replicas: 2, query: "?replicas=1", check: "replicas", parameters: `set (\S+) in the URL`},
 		"no persistence":       {replicas: 1, check: "persistence", commands: whole},
 		"delayed fsync":        {replicas: 1, broken: "CONFIG SET appendonly yes", check: "persistence", commands: whole},
@@ -152,7 +160,7 @@ func TestDoctorFixesOnRedisThatRejectsWrites(t *testing.T) {
 
 	do(t, master, "CONFIG SET min-replicas-to-write 2")
 	repair(t, master, partOf(t, waitForCheck(t, f.store, "replicas", "fail").fix, `or (CONFIG SET .*)`))
-	f.applyFix("replicas", f.editURL)
+	waitForCheck(t, f.store, "replicas", "ok")
 }
 
 // With noeviction, a full cache would reject the application's writes.
@@ -173,12 +181,10 @@ func TestDoctorFixesOnSentinel(t *testing.T) {
 	f.applyFix("sentinel", func(fix string) {
 		f.store = strings.NewReplacer("HOSTS", strings.Join(r.SentinelAddrs(), ","), "SERVICE", servertest.Service).Replace(partOf(t, fix, `use (\S+)`))
 	})
-	bare := f.store
-	for _, check := range []string{"fail-over", "strict", "replicas"} {
-		f.store = bare
-		f.applyFix(check, f.editURL)
-		wantContains(t, f.store, "ttl=60s")
-	}
+	f.applyFix("fail-over", f.editURL)
+	wantContains(t, f.store, "ttl=60s")
+	f.restoreDefaultReplicas()
+	f.setParameters("replicas=all")
 	f.applyFix("fail-over", f.editURL) // the failover now includes the old master's return
 	wantContains(t, f.store, "ttl=120s")
 	onEachSentinel := func(command string) {
@@ -198,12 +204,10 @@ func TestDoctorFixesOnCluster(t *testing.T) {
 	c := servertest.Cluster(t, servertest.ClusterConfig{Masters: 1, NodeTimeout: defaultNodeTimeout})
 	master := c.Nodes[0].Addr()
 	f := redisFixTarget(t, "redis://"+master, c.Nodes)
-	bare := partOf(t, waitForCheck(t, f.store, "mode", "fail").fix, `use (\S+)`) + master
-	for _, check := range []string{"fail-over", "strict", "replicas"} {
-		f.store = bare
-		f.applyFix(check, f.editURL)
-		wantContains(t, f.store, "ttl=60s")
-	}
+	f.store = partOf(t, waitForCheck(t, f.store, "mode", "fail").fix, `use (\S+)`) + master
+	f.applyFix("fail-over", f.editURL)
+	wantContains(t, f.store, "ttl=60s")
+	f.restoreDefaultReplicas()
 }
 
 func TestDoctorFixKeepsRecordsOnRedlock(t *testing.T) {
