@@ -44,7 +44,7 @@ func (m Mutant) PythonModule() string {
 
 // All returns every mutant.
 func All() []Mutant {
-	return slices.Concat(invariantMutants, hazardMutants, sqlMutants, burstMutants, queueMutants, handoffMutants, restartMutants, pythonMutants)
+	return slices.Concat(invariantMutants, hazardMutants, sqlMutants, burstMutants, queueMutants, handoffMutants, restartMutants, replicaMutants, pythonMutants)
 }
 
 // Tree is the source tree to which mutants apply.

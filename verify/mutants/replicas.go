@@ -1,0 +1,41 @@
+package mutants
+
+// replicaMutants remove the default safeguards against a failover of Redis and against eviction.
+var replicaMutants = []Mutant{
+	{
+		Name: "by default, a lock waits for no replica",
+		File: "redisstore/failover.go", Func: "Store.waitsByDefault",
+		Old: "s.opts.Replicas == 0", New: "false",
+		Dir: "redisstore", Run: "TestDefaultRuleBehindOneAddress/the_only_replica_hangs",
+	},
+	{
+		Name: "a WAIT that times out counts as an acknowledgment",
+		File: "redisstore/failover.go", Func: "guardedWrite.confirm",
+		Old: " && waited.Val() > 0", New: "",
+		Dir: "redisstore", Run: "TestDefaultRuleBehindOneAddress/the_only_replica_hangs",
+	},
+	{
+		Name: "a master that Sentinel no longer names is trusted",
+		File: "redisstore/sentinels.go", Func: "Store.askSentinels",
+		Old: "case !r.names(m):", New: "case false:",
+		Dir: "redisstore", Run: "TestReplacedMasterConfirmsNothing",
+	},
+	{
+		Name: "a silent replica is excused before Sentinel reports its failure",
+		File: "redisstore/sentinels.go", Func: "Store.askSentinels",
+		Old: " && r.replicas == 0", New: "",
+		Dir: "redisstore", Run: "TestSentinelExcusesAReplicaOnlyAfterItHasFailed",
+	},
+	{
+		Name: "a handoff is not confirmed by a replica",
+		File: "redisstore/failover.go", Func: "Store.confirmsGrants",
+		Old: "s.waitsByDefault() && mayFailOver", New: "false && mayFailOver",
+		Dir: "redisstore", Run: "TestHandoffWaitsForAReplica",
+	},
+	{
+		Name: "an evicting server grants a job",
+		File: "redisstore/eviction.go", Func: "Store.checkEviction",
+		Old: "c.OnSeal == lease.SealFail || ", New: "",
+		Dir: "redisstore", Run: "TestEvictingServerRefusesWhatItCouldLose/LRU_with_many_keys",
+	},
+}
