@@ -265,34 +265,76 @@ func TestLockAllRejectsTooManyNames(t *testing.T) {
 	mustBe(t, err, redlatch.ErrInvalid)
 }
 
-func TestWaitingLockAllHoldsOnlyEarlierNames(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var mu sync.Mutex
-		var events []string
-		record := func(kind string) func(redlatch.Event) {
-			return func(e redlatch.Event) {
-				mu.Lock()
-				defer mu.Unlock()
-				events = append(events, kind+" "+e.Name)
-			}
+// recordEvents returns an Observer, and a function that returns its new events once they have arrived.
+func recordEvents() (_ redlatch.Observer, take func() []string) {
+	var mu sync.Mutex
+	var events []string
+	record := func(kind string) func(redlatch.Event) {
+		return func(e redlatch.Event) {
+			mu.Lock()
+			defer mu.Unlock()
+			events = append(events, kind+" "+e.Name)
 		}
+	}
+	observer := redlatch.Observer{
+		Acquired: record("acquired"), Refused: record("refused"), Renewed: record("renewed"),
+		Late: record("late"), Lost: record("lost"), Released: record("released"),
+	}
+	return observer, func() []string {
+		synctest.Wait()
+		mu.Lock()
+		defer mu.Unlock()
+		taken := events
+		events = nil
+		return taken
+	}
+}
+
+// countJoins returns a store that counts the joins of one name.
+func countJoins(store driver.Store, name string, joins *atomic.Int32) driver.Store {
+	return hookstore.New(store, func(_ context.Context, c hookstore.Call) error {
+		if c.Method == "Join" && c.Name == name {
+			joins.Add(1)
+		}
+		return c.Send()
+	})
+}
+
+func TestWaitingLockAllHoldsAndReportsOnlyEarlierNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
-		l := locker(t, store, redlatch.Config{Observer: redlatch.Observer{Acquired: record("acquired"), Refused: record("refused"), Released: record("released")}})
+		var tries atomic.Int32
+		observer, takeEvents := recordEvents()
+		l := locker(t, countJoins(store, "c", &tries), redlatch.Config{Observer: observer})
 		rival := locker(t, store, redlatch.Config{})
 		mustLock(t, rival, "b", redlatch.Options{})
-		wantEvents := func(want ...string) {
-			t.Helper()
+		for _, wantTries := range []int32{1, 0, 1} { // the second call has just found a name held
+			time.AfterFunc(time.Millisecond, func() { mustUnlock(t, must(rival.TryLock(t.Context(), "c", redlatch.Options{}))) })
 			_, err := l.LockAll(t.Context(), []string{"a", "b", "c"}, redlatch.Options{MaxWait: 600 * time.Millisecond, HoldAtLeast: time.Hour})
 			mustBe(t, err, redlatch.ErrHeld)
-			synctest.Wait()
-			if !slices.Equal(events, want) {
+			if events, want := takeEvents(), []string{"acquired a", "refused b", "released a"}; !slices.Equal(events, want) {
 				t.Errorf("events %q, want %q", events, want)
 			}
-			events = nil
+			if got := tries.Swap(0); got != wantTries {
+				t.Errorf("c was tried %d times, want %d", got, wantTries)
+			}
 		}
-		wantEvents("acquired a", "acquired c", "released c", "refused b", "released a")
-		wantEvents("acquired a", "refused b", "released a") // it has just found a name held
-		wantEvents("acquired a", "acquired c", "released c", "refused b", "released a")
+	})
+}
+
+func TestLockAllRepeatsATryThatEndsBeforeASlowerOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		delays := map[string]time.Duration{"a": 2 * time.Second}
+		store := delayed(memstore.New(), func(name string) time.Duration { return delays[name] })
+		observer, takeEvents := recordEvents()
+		l := locker(t, store, redlatch.Config{Observer: observer})
+		all := must(l.LockAll(t.Context(), []string{"a", "b"}, redlatch.Options{MaxHold: 1900 * time.Millisecond, HoldAtLeast: time.Millisecond}))
+		if !all.Valid() {
+			t.Errorf("LockAll returned a lost set: %v", context.Cause(all.Context()))
+		}
+		if events, want := takeEvents(), []string{"acquired a", "acquired b"}; !slices.Equal(events, want) {
+			t.Errorf("events %q, want %q", events, want)
+		}
 	})
 }
 
@@ -332,8 +374,9 @@ func TestLockAllWaitsForAnOutageOnlyOnce(t *testing.T) {
 
 func TestLockAllStaysInOrderWhileItHasToWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, acquired := memstore.New(), 0
-		l := locker(t, store, redlatch.Config{Observer: redlatch.Observer{Acquired: func(redlatch.Event) { acquired++ }}})
+		store := memstore.New()
+		var joins atomic.Int32
+		l := locker(t, countJoins(store, "b", &joins), redlatch.Config{})
 		rival := locker(t, store, redlatch.Config{})
 		const calls = 3
 		for range calls {
@@ -341,7 +384,7 @@ func TestLockAllStaysInOrderWhileItHasToWait(t *testing.T) {
 			time.AfterFunc(5*time.Second, func() { mustUnlock(t, held) })
 			mustUnlock(t, must(l.LockAll(t.Context(), []string{"a", "b"}, redlatch.Options{})))
 		}
-		if discarded := acquired - 2*calls; discarded != 1 {
+		if discarded := joins.Load() - calls; discarded != 1 {
 			t.Errorf("%d tries were discarded, want only the first", discarded)
 		}
 	})

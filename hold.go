@@ -36,6 +36,7 @@ type hold struct {
 	waited bool // its acquisition found the lock held
 
 	ctxMu        sync.Mutex
+	tentative    bool // LockAll may still discard it, so the Observer receives no events
 	reportedLost bool
 	cause        error // why the context ended
 
@@ -62,7 +63,7 @@ func newHold(r *request, g grant, queue *localQueue) *hold {
 
 		l: r.l, caller: r.caller, fence: g.fence, degraded: g.degraded, queue: queue, turn: g.turn,
 		shared: r.o.Shared, slots: int32(r.o.Slots), weight: int32(r.o.Weight), atLeast: r.o.HoldAtLeast,
-		release: releaseState{refs: 1},
+		tentative: r.tentative, release: releaseState{refs: 1},
 	}
 	h.first.hold, h.entry.Holder = h, leaseEvents{h}
 	return h
@@ -75,6 +76,25 @@ func (h *hold) start(terms lease.Terms, st lease.Standing) {
 }
 
 func (h *hold) name() string { return h.l.callerName(h.entry.Name) }
+
+// keep ends the tentative state of a hold. It reports false if the hold has already been lost.
+func (h *hold) keep() bool {
+	h.l.renewals.Check(&h.entry)
+	h.ctxMu.Lock()
+	defer h.ctxMu.Unlock()
+	if h.cause != nil {
+		return false
+	}
+	h.tentative = false
+	return true
+}
+
+// isObserved reports whether the Observer receives the hold's events.
+func (h *hold) isObserved() bool {
+	h.ctxMu.Lock()
+	defer h.ctxMu.Unlock()
+	return !h.tentative
+}
 
 // holder describes the hold to other goroutines of the Locker.
 func (h *hold) holder() *lease.Holder {
@@ -183,18 +203,22 @@ func (h leaseEvents) Lost(loss lease.Loss) {
 	event := Event{Name: h.name(), Fence: h.fence, Held: loss.At.Sub(h.lease().Start()), Err: err}
 	h.ctxMu.Lock()
 	defer h.ctxMu.Unlock()
-	if !h.reportedLost {
+	if !h.reportedLost && !h.tentative {
 		h.reportedLost = true
 		h.l.events.push(h.caller, h.l.cfg.Observer.Lost, event)
 	}
 }
 
 func (h leaseEvents) Renewed(slack time.Duration) {
-	emit(h.caller, h.l.cfg.Observer.Renewed, Event{Name: h.name(), Fence: h.fence, Slack: slack})
+	if h.isObserved() {
+		emit(h.caller, h.l.cfg.Observer.Renewed, Event{Name: h.name(), Fence: h.fence, Slack: slack})
+	}
 }
 
 func (h leaseEvents) Late(slack time.Duration, err error) {
-	h.l.events.push(h.caller, h.l.cfg.Observer.Late, Event{Name: h.name(), Fence: h.fence, Slack: slack, Err: err})
+	if h.isObserved() {
+		h.l.events.push(h.caller, h.l.cfg.Observer.Late, Event{Name: h.name(), Fence: h.fence, Slack: slack, Err: err})
+	}
 }
 
 func (h leaseEvents) Explain(st lease.Standing, notice *lease.Seal) lease.Loss {
