@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
@@ -136,5 +138,37 @@ func TestHoldsThatOutliveTheirStoreAreListedInBatches(t *testing.T) {
 	eventually(t, "all names to be listed", func() bool { return mustDo(t, server, "ZCARD", s.keys.seals()) == int64(holds) })
 	if calls := server.CommandStats()["evalsha"]; calls >= holds {
 		t.Errorf("%d calls listed %d names", calls, holds)
+	}
+}
+
+func TestRecordsOfAllProcessesAreReadTogether(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := newStore(t, server.Addr(), Options{})
+	var processes, want []string
+	for i := range 20 {
+		process := lease.NewID()
+		add := []string{"SADD", s.keys.record(process)}
+		size := 1
+		if i == 0 {
+			size = 3 * indexBatch // several pages
+		}
+		for range size {
+			add = append(add, ownName())
+		}
+		mustDo(t, server, add...)
+		mustDo(t, server, "EXPIRE", s.keys.record(process), "3600")
+		processes, want = append(processes, process), append(want, add[2:]...)
+	}
+	trips := 0
+	s.client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, send func() error) error {
+		if cmds[0].Name() == "sscan" {
+			trips++
+		}
+		return send()
+	}})
+	got, err := s.recorded(t.Context(), processes, "")
+	if err != nil || !slices.Equal(sortedSet(got), sortedSet(want)) || trips >= len(processes) {
+		t.Errorf("recorded = %d names, %v, in %d round trips; want %d names in a few", len(got), err, trips, len(want))
 	}
 }
