@@ -282,29 +282,52 @@ func TestSentinelExcusesAReplicaOnlyAfterItHasFailed(t *testing.T) {
 	wantWrites(t, s, held)
 }
 
+// moveDeparture changes the time at which the Store saw a replica leave.
+func moveDeparture(s *Store, d time.Duration) {
+	survey := &s.serverOf(nil).guard.survey
+	survey.mu.Lock()
+	defer survey.mu.Unlock()
+
+	survey.master.leftAt = survey.master.leftAt.Add(d)
+}
+
+// pauseForDeparture stops the only replica. The pause that follows outlasts a slow test.
+func pauseForDeparture(t *testing.T, r *servertest.Replicated, s *Store) {
+	t.Helper()
+	r.Nodes[1].Kill()
+	awaitWorking(t, r.Nodes[0], 0)
+	if err := s.serverOf(nil).guard.survey.read(t.Context(), s.client); err != nil {
+		t.Fatal(err)
+	}
+	moveDeparture(s, time.Hour)
+}
+
+// A short lease has no time for a second attempt, whose dial may reach the Sentinel that hangs.
+func TestMissingSentinelPausesGrantsButNotRenewals(t *testing.T) {
+	t.Parallel()
+	r := watchedBySentinels(t, 1, 2)
+	s := throughSentinels(t, r, 1)
+	held := acquire(t, s, "held")
+	pauseForDeparture(t, r, s)
+
+	mustRenew(t, s, held, lease.Held)
+	if errs := writes(t, s, held); !isUnconfirmed(errs["grant"]) || !isUnconfirmed(errs["seal"]) {
+		t.Errorf("during the pause: %v; want only the renewal to be confirmed", errs)
+	}
+}
+
 func TestHiddenSentinelsPauseGrantsButNotRenewals(t *testing.T) {
 	t.Parallel()
 	r := watchedBySentinels(t, 1, 1)
 	s := throughSentinels(t, r, 0)
 	held := acquire(t, s, "held")
-	r.Nodes[1].Kill()
-	awaitWorking(t, r.Nodes[0], 0)
-	survey := &s.serverOf(nil).guard.survey
-	moveDeparture := func(d time.Duration) {
-		survey.mu.Lock()
-		defer survey.mu.Unlock()
-		survey.master.leftAt = survey.master.leftAt.Add(d)
-	}
-	if err := survey.read(t.Context(), s.client); err != nil {
-		t.Fatal(err)
-	}
-	moveDeparture(time.Hour) // the pause outlasts a slow test
+	pauseForDeparture(t, r, s)
 
 	errs := writes(t, s, held)
 	if !isUnconfirmed(errs["grant"]) || !isUnconfirmed(errs["seal"]) || errs["renewal"] != nil {
 		t.Errorf("during the pause: %v; want only the renewal to be confirmed", errs)
 	}
-	moveDeparture(-time.Hour - demotionDelay)
+	moveDeparture(s, -time.Hour - demotionDelay)
 	wantWrites(t, s, held)
 }
 

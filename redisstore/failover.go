@@ -29,6 +29,7 @@ type opinion struct {
 
 	replicasFailed bool // writes need not wait for the master's replicas
 	provisional    bool // a replica may have been promoted, although nobody reports that yet
+	named          bool // with provisional: a Sentinel has just named this master
 }
 
 // These are the ages at which an opinion is requested again. That of a master whose replicas acknowledge
@@ -89,6 +90,7 @@ type guardedWrite struct {
 	surveys    bool // it repeats the whole survey
 	waits      bool // it sends WAIT
 	protected  bool // the rule applies to it
+	renews     bool // it only extends leases
 	afterQuery bool // it is a renewal, before which the client asked a Sentinel for the master
 }
 
@@ -98,7 +100,7 @@ func (s *Store) prepareWrite(ctx context.Context, client protocol.Conn, key stri
 	if purpose == protocol.Release || !needsSurvey {
 		return nil, nil // a release that a failover undoes only delays the next holder
 	}
-	w := guardedWrite{store: s}
+	w := guardedWrite{store: s, renews: purpose == protocol.Extension}
 	if s.kind.Cluster != nil {
 		var err error
 		if w.master, err = masterForKey(ctx, s.kind.Cluster, key); err != nil {
@@ -130,7 +132,7 @@ func (s *Store) prepareWrite(ctx context.Context, client protocol.Conn, key stri
 
 	// A pause can outlast a short lease. A renewal therefore needs only the master that a Sentinel names
 	// now. If that Sentinel is wrong, the next renewal reaches the new master before the lock expires there.
-	w.afterQuery = purpose == protocol.Extension && o.provisional && s.followSentinel(ctx) == nil
+	w.afterQuery = w.renews && o.provisional && !o.named && s.followSentinel(ctx) == nil
 	return w.add, s.checkKeysAreUnchanged(ctx, key)
 }
 
@@ -174,6 +176,7 @@ func (w guardedWrite) confirm(ctx context.Context, m masterState, waited *redis.
 		return protocol.ErrRepeat
 	}
 	o, err := w.opinionOn(ctx, m, acknowledged)
+	skipsPause := w.renews && (o.named || w.afterQuery)
 	switch {
 	case err != nil:
 		return err
@@ -183,7 +186,7 @@ func (w guardedWrite) confirm(ctx context.Context, m masterState, waited *redis.
 		return protocol.ErrRepeat // the replica has recovered
 	case m.isSilent(acknowledged) && !o.replicasFailed:
 		return &TooFewReplicasError{Need: 1, silent: strings.Join(m.Working(), ", ")}
-	case o.provisional && !w.afterQuery:
+	case o.provisional && !skipsPause:
 		return &unconfirmedError{"a replica has just left the master, and Sentinel may have promoted it"}
 	}
 	return nil

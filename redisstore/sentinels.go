@@ -136,7 +136,7 @@ collect:
 	case approvals == 0:
 		return opinion{objection: &unconfirmedError{"no replica has it, and the Sentinels that respond are cut off from the master or the other Sentinels"}}
 	}
-	return opinion{provisional: approvals < sentinels && now.Sub(max(m.seenAt, m.leftAt)) < promotionDelay}
+	return opinion{named: true, provisional: approvals < sentinels && now.Sub(max(m.seenAt, m.leftAt)) < promotionDelay}
 }
 
 // followSentinel makes a failover client close its connections to a replaced master. A client that may
