@@ -205,8 +205,8 @@ def test_escape_agrees_with_go():
 def test_each_test_has_its_own_entries(store, tmp_path):
     cache = DictCache()
     redlatch.fill("x", lambda: "real", keep=LONG, cache=cache)
-    for test in "first", "second":
-        with redlatch.testing.override(store.format(directory=tmp_path / test)):
+    for test in "first", "second":  # in a new container, a test gets the same directory again
+        with redlatch.testing.override(store.format(directory=tmp_path)):
             assert redlatch.fill("x", test.upper, keep=LONG, cache=cache) == test.upper()
             assert redlatch.fill("x", str, keep=LONG, cache=cache) == test.upper()
             redlatch.forget("x", cache=cache)

@@ -108,6 +108,30 @@ if __name__ == "__main__":
     assert output.splitlines() == ["True False"] * 3
 
 
+@pytest.mark.unix
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+def test_children_use_the_cache_keys_of_each_block(method, url, tmp_path):
+    (tmp_path / "main.py").write_text(f"""
+import multiprocessing, redlatch.testing, types
+
+def key():
+    keys = []
+    cache = types.SimpleNamespace(get=len, set=lambda key, *_: keys.append(key))
+    redlatch.forget("page", cache=cache)
+    return keys[0]
+
+if __name__ == "__main__":
+    redlatch.configure(namespace="shop")
+    for _ in range(2):
+        with redlatch.testing.override({url!r}):
+            with multiprocessing.get_context({method!r}).Pool(1) as pool:
+                print(pool.apply(key), key(), flush=True)
+""")
+    output = subprocess.check_output([sys.executable, tmp_path / "main.py"], text=True)
+    first_child, first_parent, second_child, second_parent = output.split()
+    assert first_child == first_parent != second_parent == second_child
+
+
 @pytest.mark.parametrize(("value", "error"), [(None, TypeError), ("", ValueError)])
 def test_missing_url_is_rejected(value, error):
     with pytest.raises(error, match="url must"), override(value):
