@@ -77,3 +77,8 @@ def test_reentrant_acquire_has_the_fence_of_its_own_name():
 def test_invalid_names_are_rejected(names):
     with pytest.raises((TypeError, ValueError)):
         redlatch.lock_all(names)
+
+
+def test_too_many_names_are_refused_with_a_remedy():
+    with pytest.raises(ValueError, match="lock fewer"):
+        redlatch.acquire_all(f"accounts/{number}" for number in range(10_001))

@@ -78,7 +78,7 @@ func newRequest(op string) any {
 // parse decodes a request. If it fails, it still returns the ID if that is readable.
 func parse(line []byte) (id uint64, request any, err error) {
 	if len(line) > maxRequest {
-		return salvageID(line), nil, invalidf("the request exceeds the limit of %d bytes", maxRequest)
+		return salvageID(line), nil, invalidf("the request exceeds the limit of %d bytes: lock fewer names at a time, or pass smaller arguments", maxRequest)
 	}
 	var h header
 	if err := json.Unmarshal(line, &h); err != nil {
