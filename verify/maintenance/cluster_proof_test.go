@@ -88,9 +88,10 @@ func clusterFailover(query string) func(*testing.T, *workload) {
 }
 
 // clusterMigration leaves the keys of a slot divided between two masters for d.
-func clusterMigration(d time.Duration) func(*testing.T, *workload) {
+func clusterMigration(replicas int, d time.Duration) func(*testing.T, *workload) {
 	return func(t *testing.T, w *workload) {
-		c := startCluster(t, w, servertest.RedisConfig{})
+		c, url := newCluster(t, replicas, servertest.RedisConfig{})
+		w.start(url)
 		source := c.Master(heldKey)
 		hasKeys := func(s *servertest.RedisServer) bool {
 			return do(t, s, "CLUSTER COUNTKEYSINSLOT %d", c.Slot(heldKey)) != int64(0)

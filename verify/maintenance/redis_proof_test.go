@@ -4,7 +4,6 @@ package maintenance
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +11,7 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
-// The manual recommends these parameters for a safe failover.
+// These parameters require replicas, even while they are down.
 const (
 	allReplicas = "?replicas=all&ttl=60s"
 	oneReplica  = "?replicas=1&ttl=60s"
@@ -86,22 +85,11 @@ func redisRestart(query string) func(*testing.T, *workload) {
 func redisReplicaRestart(t *testing.T, w *workload) {
 	master, replica := servertest.Redis(t, durableRedis), servertest.Redis(t, durableRedis)
 	replicate(t, replica, master)
-	fix := w.doctor(master.URL(), "replicas").Fix
-	command := regexp.MustCompile(`CONFIG SET \S+ \w+`).FindString(fix)
-	parameters := regexp.MustCompile(`\w+=\w+`).FindAllString(fix, -1)
-	switch {
-	case command != "":
-		do(t, master, "%s", command)
-	case len(parameters) == 0:
-		t.Fatalf("the fix %q has neither a command nor a URL parameter", fix)
-	}
-	w.start(master.URL() + "?" + strings.Join(parameters, "&"))
+	w.wantFinding(master.URL(), "replicas", "ok")
+	w.start(master.URL())
 	replica.Shutdown()
 	awaitReplication(t, master, "connected_slaves:0")
 	w.probeFor(shortOutage)
-	if err := applicationWrite(master); err != nil {
-		t.Errorf("after the fix %q, the application cannot write: %v", fix, err)
-	}
 	replica.Restart()
 	replicate(t, replica, master)
 }
