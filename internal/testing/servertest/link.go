@@ -26,6 +26,7 @@ type Link struct {
 	conns   context.Context // canceled to close the current connections
 	cut     context.CancelFunc
 	blocked chan struct{} // non-nil during a partition, and closed at its end
+	remote  []string      // the client hosts that the partition affects; empty for all
 
 	generation atomic.Int64 // the number of calls to ResetOnUse
 	drops      atomic.Int64 // the number of calls to DropSilently
@@ -37,16 +38,24 @@ type Link struct {
 // test ends.
 func NewLink(t testing.TB, target string, latency time.Duration) *Link {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := startLink("127.0.0.1:0", target)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &Link{listener: listener, targets: []string{target}}
 	l.SetLatency(latency)
-	l.conns, l.cut = context.WithCancel(context.Background())
-	l.running.Go(l.accept)
 	t.Cleanup(l.close)
 	return l
+}
+
+func startLink(addr, target string) (*Link, error) {
+	listener, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	l := &Link{listener: listener, targets: []string{target}}
+	l.conns, l.cut = context.WithCancel(context.Background())
+	l.running.Go(l.accept)
+	return l, nil
 }
 
 // Addr returns the address to connect to.
@@ -59,10 +68,14 @@ func (l *Link) Port() int { return l.listener.Addr().(*net.TCPAddr).Port }
 func (l *Link) SetLatency(d time.Duration) { l.latency.Store(int64(d)) }
 
 // Block starts a partition: connections stay open, but nothing is delivered until Unblock.
-func (l *Link) Block() {
+func (l *Link) Block() { l.blockFrom(nil) }
+
+// blockFrom is like Block, but if hosts is not empty, it affects only connections from those hosts.
+func (l *Link) blockFrom(hosts []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	l.remote = hosts
 	if l.blocked == nil {
 		l.blocked = make(chan struct{})
 	}
@@ -201,6 +214,7 @@ type packet struct {
 // serve forwards one connection until either side closes it or ctx ends.
 func (l *Link) serve(ctx context.Context, client net.Conn, target string) {
 	defer client.Close()
+	host := client.RemoteAddr().(*net.TCPAddr).IP.String()
 	drops := l.drops.Load()
 	dropped := func() bool { return l.drops.Load() != drops }
 	server, err := new(net.Dialer).DialContext(ctx, "tcp", target)
@@ -214,7 +228,7 @@ func (l *Link) serve(ctx context.Context, client net.Conn, target string) {
 		inFlight := make(chan packet, 256)
 		l.running.Go(func() { l.receive(ctx, from, inFlight) })
 		l.running.Go(func() {
-			l.deliver(ctx, inFlight, to, dropped)
+			l.deliver(ctx, host, inFlight, to, dropped)
 			if !dropped() { // otherwise the other side does not learn of a close
 				cancel()
 			}
@@ -242,10 +256,10 @@ func (l *Link) receive(ctx context.Context, from net.Conn, inFlight chan<- packe
 	}
 }
 
-func (l *Link) deliver(ctx context.Context, inFlight <-chan packet, to net.Conn, dropped func() bool) {
+func (l *Link) deliver(ctx context.Context, host string, inFlight <-chan packet, to net.Conn, dropped func() bool) {
 	for p := range inFlight {
 		time.Sleep(time.Until(p.due))
-		if !l.awaitUnblocked(ctx) {
+		if !l.awaitUnblocked(ctx, host) {
 			return
 		}
 		if dropped() {
@@ -257,12 +271,13 @@ func (l *Link) deliver(ctx context.Context, inFlight <-chan packet, to net.Conn,
 	}
 }
 
-// awaitUnblocked waits for a partition to end and reports whether ctx is still active.
-func (l *Link) awaitUnblocked(ctx context.Context) bool {
+// awaitUnblocked waits until no partition affects the client host, and reports whether ctx is still active.
+func (l *Link) awaitUnblocked(ctx context.Context, host string) bool {
 	l.mu.Lock()
 	blocked := l.blocked
+	affected := len(l.remote) == 0 || slices.Contains(l.remote, host)
 	l.mu.Unlock()
-	if blocked != nil {
+	if blocked != nil && affected {
 		select {
 		case <-blocked:
 		case <-ctx.Done():

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -35,6 +36,9 @@ type RedisConfig struct {
 	// ExtraTLS, if not nil, adds a TLS port (see TLSAddr) that requires no client certificate.
 	ExtraTLS *Certs
 
+	// Partitionable puts the server behind a Link, for BlockFrom. It needs Linux.
+	Partitionable bool
+
 	sentinel bool // run as a sentinel
 	cluster  bool // run as a cluster node
 }
@@ -45,6 +49,8 @@ type RedisConfig struct {
 type RedisServer struct {
 	config RedisConfig
 	dir    string
+	host   string  // the address on which the process listens
+	links  []*Link // from ClientHost to host, with RedisConfig.Partitionable
 	port   int
 	bus    int // cluster bus port
 	secure int // the port for ExtraTLS
@@ -98,7 +104,10 @@ func StartRedis(ctx context.Context, config RedisConfig) (*RedisServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &RedisServer{config: config, dir: dir, fail: exit}
+	s := &RedisServer{config: config, dir: dir, host: ClientHost, fail: exit}
+	if config.Partitionable {
+		s.host = newHost()
+	}
 	if err := s.prepare(); err != nil {
 		os.RemoveAll(dir)
 		return nil, err
@@ -119,6 +128,9 @@ func StartRedis(ctx context.Context, config RedisConfig) (*RedisServer, error) {
 		if err = s.start(ctx); !errors.Is(err, errPortTaken) {
 			break
 		}
+	}
+	if err == nil && config.Partitionable {
+		err = s.startLinks()
 	}
 	if err == nil && config.Remembers {
 		_, err = s.Do("SET", "lock:{\x04names}r", "an earlier run", "EX", "3600") // redisstore's persistence marker, with the default prefix
@@ -286,6 +298,9 @@ func (s *RedisServer) Close() {
 	if s.process != nil {
 		s.process.kill()
 	}
+	for _, link := range s.links {
+		link.close()
+	}
 	if s.group != nil {
 		s.group.End()
 		s.group = nil // the group ID may be reused
@@ -316,7 +331,7 @@ func (s *RedisServer) start(ctx context.Context, more ...string) error {
 	if err != nil {
 		return err
 	}
-	p, err := s.group.start(output, s.dir, s.env, "redis-server", append(s.args(), more...)...)
+	p, err := s.group.start(output, s.dir, s.env, "redis-server", slices.Concat(s.args(), s.partitionArgs(), more)...)
 	if err != nil {
 		return err
 	}
@@ -359,13 +374,13 @@ func (s *RedisServer) ping() error {
 func (s *RedisServer) args() []string {
 	if s.config.sentinel {
 		return []string{
-			s.file("redis.conf"), "--sentinel", "--bind", "127.0.0.1", "--dir", s.dir, "--unixsocket", s.Socket(),
+			s.file("redis.conf"), "--sentinel", "--bind", s.host, "--dir", s.dir, "--unixsocket", s.Socket(),
 			"--port", strconv.Itoa(s.port),
 		}
 	}
 	args := []string{
 		s.file("redis.conf"),
-		"--bind", "127.0.0.1",
+		"--bind", s.host,
 		"--dir", s.dir,
 		"--unixsocket", s.Socket(),
 		"--save", "",

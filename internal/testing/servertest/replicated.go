@@ -18,7 +18,7 @@ type ReplicatedConfig struct {
 	Replicas  int           // default 2
 	Sentinels int           // default 3
 	DownAfter time.Duration // down-after-milliseconds; default 500ms
-	Redis     RedisConfig   // applies to the master and the replicas
+	Redis     RedisConfig   // applies to the master and the replicas; Partitionable also to the sentinels
 }
 
 // Replicated is a master with replicas and sentinels. After startup, all nodes are online and known
@@ -89,7 +89,8 @@ func (r *Replicated) start(ctx context.Context, config ReplicatedConfig) error {
 	}
 	host, port, _ := net.SplitHostPort(r.Nodes[0].Addr())
 	for range config.Sentinels {
-		s, err := StartRedis(ctx, RedisConfig{sentinel: true, Lines: []string{
+		s, err := StartRedis(ctx, RedisConfig{sentinel: true, Partitionable: config.Redis.Partitionable, Lines: []string{
+			"sentinel announce-ip " + ClientHost,
 			fmt.Sprintf("sentinel monitor %s %s %s %d", Service, host, port, config.Sentinels/2+1),
 			fmt.Sprintf("sentinel down-after-milliseconds %s %d", Service, config.DownAfter.Milliseconds()),
 			fmt.Sprintf("sentinel failover-timeout %s %d", Service, 3000),
