@@ -29,9 +29,13 @@ const (
 
 	// Unordered uses a per-process counter as the fence.
 	Unordered Broken = "fence"
+
+	// Unconfirmed waits for no replica. It applies only with Config.Defaults.
+	Unconfirmed Broken = "replicas"
 )
 
-// wrap injects the bug into store. The worker implements Trusting and Unordered.
+// wrap injects the bug into store. The worker implements Trusting and Unordered, and openURL
+// implements Unconfirmed.
 func (b Broken) wrap(store driver.Store, client *redis.Client) driver.Store {
 	switch b {
 	case PlainDelete:

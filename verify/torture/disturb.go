@@ -51,7 +51,7 @@ func (r *run) selectNemeses() (processes []string, service []Nemesis, err error)
 	}
 	for _, n := range all {
 		selected := slices.Contains(r.cfg.Nemeses, n.Name)
-		optional := n.Forgets || (n.long && !r.cfg.Python)
+		optional := n.Forgets || (n.long && !r.cfg.Python && !r.cfg.Defaults)
 		switch {
 		case !selected && (len(r.cfg.Nemeses) > 0 || optional):
 		case n.begin == nil && n.trigger == nil:

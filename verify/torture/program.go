@@ -27,7 +27,7 @@ type program struct {
 // buildPrograms returns the executables that cfg needs, building them in dir if necessary.
 func buildPrograms(ctx context.Context, cfg Config, dir string) ([]program, error) {
 	if cfg.Python {
-		return pythonPrograms(ctx, dir)
+		return pythonPrograms(ctx, cfg.pythonKinds(), dir)
 	}
 	commits := []string{cfg.Release}
 	if cfg.Mixed {

@@ -19,7 +19,7 @@ import (
 
 // PythonTopologies lists the topologies that support Config.Python.
 //
-// All workers of such a run use the empty prefix, because only clients with the same prefix share
+// Without Config.Defaults, all workers of such a run use the empty prefix, because only clients with the same prefix share
 // fences and the queue. redis-py's locks do not wait for replicas, so the servers start no
 // failover that the run has not planned. The redis-py clients have no timeout and no retries,
 // because redis-py itself reports a loss after it has sent a release twice.
@@ -28,8 +28,9 @@ var PythonTopologies = []string{"redis", "sentinel", "cluster"}
 // The ways in which a Python worker locks.
 const (
 	nativeAPI      = "redlatch.lock"
-	convertedAPI   = "converted"   // redis-py's lock after adopt
-	unconvertedAPI = "unconverted" // redis-py's own lock
+	clientAPI      = "configure(client)" // redlatch.lock with a redis-py client instead of a URL
+	convertedAPI   = "converted"         // redis-py's lock after adopt
+	unconvertedAPI = "unconverted"       // redis-py's own lock
 )
 
 // A pythonKind is a kind of Python worker.
@@ -51,6 +52,24 @@ var pythonKinds = []pythonKind{
 	{API: unconvertedAPI},
 }
 
+// defaultPythonKinds omits redis-py's own lock, which a failover can lose. Each API has a worker on
+// both sides of the network.
+var defaultPythonKinds = []pythonKind{
+	{API: nativeAPI},
+	{API: nativeAPI, Asyncio: true},
+	{API: clientAPI},
+	{API: clientAPI, Asyncio: true},
+	{API: convertedAPI},
+	{API: convertedAPI, Asyncio: true},
+}
+
+func (cfg Config) pythonKinds() []pythonKind {
+	if cfg.Defaults {
+		return defaultPythonKinds
+	}
+	return pythonKinds
+}
+
 func (k pythonKind) String() string {
 	switch {
 	case k.Quiet:
@@ -61,7 +80,7 @@ func (k pythonKind) String() string {
 	return k.API + " with threads"
 }
 
-func (k pythonKind) hasAgent() bool    { return k.API == nativeAPI || k.API == convertedAPI }
+func (k pythonKind) hasAgent() bool    { return k.API != "" && k.API != unconvertedAPI }
 func (k pythonKind) usesRedisPy() bool { return k.API == convertedAPI || k.API == unconvertedAPI }
 
 // Besides contending, a worker with an agent runs probes: locks that nobody else wants, so that their
@@ -93,8 +112,10 @@ func (cfg Config) validatePython() error {
 	switch {
 	case !slices.Contains(PythonTopologies, cfg.Topology):
 		return fmt.Errorf("topology %q has no Python workers: use one of %s", cfg.Topology, strings.Join(PythonTopologies, ", "))
-	case cfg.Processes <= len(pythonKinds):
-		return fmt.Errorf("%d processes are too few for each kind of worker: use at least %d", cfg.Processes, len(pythonKinds)+1)
+	case cfg.Processes <= len(cfg.pythonKinds()):
+		return fmt.Errorf("%d processes are too few for each kind of worker: use at least %d", cfg.Processes, len(cfg.pythonKinds())+1)
+	case cfg.Defaults && cfg.Names < 2:
+		return errors.New("with default settings, Python workers need at least two names")
 	case cfg.Renew != "" && !slices.Contains(renewModes, cfg.Renew):
 		return fmt.Errorf("unknown renew argument %q: use one of %s", cfg.Renew, strings.Join(renewModes, ", "))
 	case otherWorkers || otherWork:
@@ -129,7 +150,7 @@ func (s *slot) killAgent() error {
 
 // pythonPrograms returns a Go worker and each kind of Python worker. They use the working tree's
 // package and command, unless PYTHONPATH and REDLATCH_BIN name others. It writes its files to dir.
-func pythonPrograms(ctx context.Context, dir string) ([]program, error) {
+func pythonPrograms(ctx context.Context, kinds []pythonKind, dir string) ([]program, error) {
 	work, err := outputOf(exec.CommandContext(ctx, "go", "env", "GOWORK"))
 	if err != nil {
 		return nil, err
@@ -155,7 +176,7 @@ func pythonPrograms(ctx context.Context, dir string) ([]program, error) {
 	}
 	programs := []program{{version: "Go", path: self}}
 	script := filepath.Join(root, "verify", "torture", "python", "worker.py")
-	for _, kind := range pythonKinds {
+	for _, kind := range kinds {
 		programs = append(programs, program{version: kind.String(), path: interpreter, args: []string{script}, env: env, python: kind})
 	}
 	return programs, nil

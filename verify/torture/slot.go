@@ -63,7 +63,7 @@ func (s *slot) start() error {
 		return err
 	}
 	started := history.Record{Kind: history.Started, Process: s.process(), At: history.Now()}
-	if program.python.usesRedisPy() {
+	if program.python.usesRedisPy() && !s.run.cfg.Defaults {
 		started.Note = history.Unreplicated
 	}
 	s.run.log.Add(started)
@@ -88,6 +88,9 @@ func (s *slot) workerConfig(p program) WorkerConfig {
 	}
 	if cfg.Python {
 		config.Python = s.pythonConfig(p.python)
+	}
+	if cfg.Python && cfg.Defaults {
+		config.separateConverted()
 	}
 	return config
 }

@@ -43,7 +43,7 @@ class Misread(Lost):
 
 
 class Native:
-    """Locks with redlatch.lock, which waits for the replicas as the Go workers do."""
+    """Locks with redlatch.lock, with the settings of the Go workers."""
 
     def __init__(self, config: Config) -> None:
         at, service = config["Place"]["At"], config["Python"]["Service"]
@@ -52,7 +52,10 @@ class Native:
             "sentinel": f"redis+sentinel://{at}/{service}?prefix=&replicas=all",
             "cluster": f"redis+cluster://{at}?prefix=&replicas=1",
         }
-        redlatch.configure(urls[config["Place"]["Topology"]], gaps=True, owner=config["Process"])
+        store = config["Place"]["URL"] or urls[config["Place"]["Topology"]]
+        if config["Python"]["API"] == "configure(client)":
+            store = RedisPy(config).client
+        redlatch.configure(store, gaps=True, owner=config["Process"])
         self._asyncio = config["Python"]["Asyncio"]
 
     @asynccontextmanager
@@ -83,6 +86,7 @@ class RedisPy:
         python, place = config["Python"], config["Place"]
         self._asyncio, self._service = python["Asyncio"], python["Service"]
         self._converted = python["API"] == "converted"
+        self._may_be_partitioned = bool(place["URL"])
         self._module: Any = redis.asyncio if self._asyncio else redis
         self._sentinel: Any = None
 
@@ -90,7 +94,7 @@ class RedisPy:
         self._options = {"socket_timeout": None, "retry": self._module.retry.Retry(NoBackoff(), 0)}
         pairs = (address.split(":") for address in place["At"].split(","))
         addresses = [(host, int(port)) for host, port in pairs]
-        self._client = self._connect(place["Topology"], addresses)
+        self.client = self._connect(place["Topology"], addresses)
         self._renew: Any = True if python["Renew"] == "true" else "with"
         self._probe_tag = python["ProbeTag"]
         self._uses_ttl = itertools.cycle([False, python["AlternatesTTL"]])
@@ -124,20 +128,20 @@ class RedisPy:
         A converted lock with an infinite lease has neither.
         """
         if not self._converted:
-            return self._client.lock(key, timeout=lease, blocking_timeout=wait)
+            return self.client.lock(key, timeout=lease, blocking_timeout=wait)
         with self._adopting:  # the threads share the client
             if lease == math.inf:
-                adopt(self._client, renew=self._renew)
-                lock = self._client.lock(key, blocking_timeout=wait)
+                adopt(self.client, renew=self._renew)
+                lock = self.client.lock(key, blocking_timeout=wait)
                 self._without_expiry.add(lock)
                 return lock
             if not next(self._uses_ttl):
-                adopt(self._client, renew=self._renew)
-                return self._client.lock(key, timeout=lease, blocking_timeout=wait)
+                adopt(self.client, renew=self._renew)
+                return self.client.lock(key, timeout=lease, blocking_timeout=wait)
             # A fallback keeps its timeout, so a contended lock needs one in case its holder dies.
             timeout = None if self._probe_tag in key else lease + TIMEOUT_EXCESS
-            adopt(self._client, renew=self._renew, ttl=lease)
-            return self._client.lock(key, timeout=timeout, blocking_timeout=wait)
+            adopt(self.client, renew=self._renew, ttl=lease)
+            return self.client.lock(key, timeout=timeout, blocking_timeout=wait)
 
     def fence(self, lock: Any) -> int | None:
         return lock.fence if self._converted else None
@@ -146,7 +150,7 @@ class RedisPy:
         """Return for how long the lock is known to be held, or raise an error."""
         master = await self._master()
         # The expiry is this holder's if the lock is still owned afterwards.
-        remaining_ms = await _result(self._client.pttl(lock.name))
+        remaining_ms = await _result(self.client.pttl(lock.name))
         if await _result(lock.owned()):
             if lock in self._without_expiry:
                 return math.inf
@@ -161,6 +165,8 @@ class RedisPy:
     async def _master(self) -> tuple[str, int] | None:
         """Return the address to which Sentinel sends a converted client, or None for any other."""
         if not (self._sentinel and self._converted):
+            return None
+        if self._may_be_partitioned:  # the query would hang, and hide what owned() reports
             return None
         return await _result(self._sentinel.discover_master(self._service))
 

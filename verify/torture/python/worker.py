@@ -142,11 +142,10 @@ class Worker:
         self.client = self._connect()
 
     def _connect(self) -> Native | RedisPy:
-        if self._python["API"] == "redlatch.lock":
-            return Native(self._config)
+        is_native = self._python["API"] in ("redlatch.lock", "configure(client)")
         while True:
             with suppress(Outage):  # a cluster client connects eagerly
-                return RedisPy(self._config)
+                return Native(self._config) if is_native else RedisPy(self._config)
             time.sleep(POLL_INTERVAL)
 
     def run(self) -> None:
