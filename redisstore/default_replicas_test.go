@@ -190,6 +190,25 @@ func TestNewReplicaIsNoticed(t *testing.T) {
 	}
 }
 
+// Unlike a release, a break is not repeated by its caller.
+func TestBreakIsRepeatedUntilItIsConfirmed(t *testing.T) {
+	t.Parallel()
+	servertest.RetryIfSlow(t, lease.CallTimeout/2, func() error {
+		master := serveMaster(t)
+		s := newStore(t, master.Addr(), Options{})
+		id := acquire(t, s, "held").Token.ID
+		startReplica(t, master)
+		awaitWorking(t, master, 1)
+		expireSurvey(s)
+
+		st, err := s.Leave(t.Context(), "held", id, 0, lease.Seal{By: "operator", Victim: id})
+		if err == nil && st.State != lease.Held {
+			t.Errorf("the break found the state %v, want %v", st.State, lease.Held)
+		}
+		return err
+	})
+}
+
 func TestReplicaThatLoadsItsFirstCopyIsNotAwaited(t *testing.T) {
 	t.Parallel()
 	master := serveMaster(t, "--rdbcompression", "no")
@@ -327,7 +346,7 @@ func TestHiddenSentinelsPauseGrantsButNotRenewals(t *testing.T) {
 	if !isUnconfirmed(errs["grant"]) || !isUnconfirmed(errs["seal"]) || errs["renewal"] != nil {
 		t.Errorf("during the pause: %v; want only the renewal to be confirmed", errs)
 	}
-	moveDeparture(s, -time.Hour - demotionDelay)
+	moveDeparture(s, -time.Hour-demotionDelay)
 	wantWrites(t, s, held)
 }
 

@@ -249,8 +249,8 @@ func isUnconfirmed(err error) bool {
 	return (tooFew && few.silent != "") || inDoubt || errors.Is(err, protocol.ErrRepeat)
 }
 
-// retryUnconfirmed reports whether to repeat a join that ended with err. It pauses first. A replica that
-// stops or stalls then delays even a call that does not wait for the lock, instead of failing it.
+// retryUnconfirmed reports whether to repeat a join or break that ended with err. It pauses first. A
+// replica that stops or stalls then delays even a call that does not wait, instead of failing it.
 func retryUnconfirmed(ctx context.Context, began lease.Instant, err error) bool {
 	const pause, reserved = 50 * time.Millisecond, 500 * time.Millisecond
 	return err != nil && isUnconfirmed(err) && timeLeft(ctx, began, lease.CallTimeout) > reserved && elapsed.Pause(ctx, pause)
