@@ -27,6 +27,9 @@ const (
 	maxPingAge = 2500 * time.Millisecond
 )
 
+var errSentinelsCutOff = &unconfirmedError{"no replica has it, and the Sentinels that respond are cut off from the master or the other Sentinels; " +
+	"if those were removed permanently, run SENTINEL RESET on each one that remains"}
+
 // A sentinelReport is what one Sentinel knows about a service.
 type sentinelReport struct {
 	master    map[string]string // from the start of a promotion, this is the promoted replica
@@ -134,7 +137,7 @@ collect:
 		_ = s.followSentinel(ctx) // the next attempt repeats it
 		return opinion{objection: &unconfirmedError{"Sentinel names another master"}}
 	case approvals == 0:
-		return opinion{objection: &unconfirmedError{"no replica has it, and the Sentinels that respond are cut off from the master or the other Sentinels"}}
+		return opinion{objection: errSentinelsCutOff}
 	}
 	return opinion{named: true, provisional: approvals < sentinels && now.Sub(max(m.seenAt, m.leftAt)) < promotionDelay}
 }
