@@ -37,7 +37,7 @@ func (s *Store) checkEviction(ctx context.Context, name string, c lease.Claim, s
 			return lease.Standing{}, fault(err)
 		}
 	}
-	leavesRecord := c.OnSeal == lease.SealFail || listing.IsMark(c.Owner)
+	leavesRecord := c.OnSeal == lease.SealFail || c.HoldsAtLeast || listing.IsMark(c.Owner)
 	if evictions == nil || (evictions.SparesLocks && !leavesRecord) {
 		return st, nil
 	}

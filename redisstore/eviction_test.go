@@ -4,6 +4,8 @@ package redisstore
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/eviction"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
@@ -100,6 +103,26 @@ func refusedClaims(t *testing.T, s driver.Store) string {
 		}
 	}
 	return strings.Join(refused, " ")
+}
+
+// LRU spares the lock, but not the seal that keeps the work from being repeated.
+func TestEvictingServerRefusesHoldAtLeast(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--maxmemory", "16mb", "--maxmemory-policy", "allkeys-lru"}})
+	fill(t, server, 1000)
+	locker, err := redlatch.New(newStore(t, server.Addr(), Options{}), redlatch.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer locker.Close(t.Context())
+
+	servertest.RetryIfSlow(t, lease.CallTimeout, func() error {
+		_, err := locker.TryLock(t.Context(), ownName(), redlatch.Options{HoldAtLeast: time.Hour})
+		if _, refused := errors.AsType[*evictingError](err); !refused {
+			return fmt.Errorf("TryLock = %v, want a refusal", err)
+		}
+		return nil
+	})
 }
 
 func TestEvictingServerStillReportsSealsAndRenews(t *testing.T) {
