@@ -26,6 +26,7 @@ const (
 	failureTimeout = 3 * time.Second  // after which Sentinel or the Cluster replaces a master
 	partitionTime  = 30 * time.Second // below repl-timeout, after which a master drops its replica
 	demotionTime   = 15 * time.Second // in which Sentinel itself demotes an old master
+	rejoinTime     = 3 * time.Second  // in which a rolling upgrade restarts an old master
 )
 
 var withDefaults = map[string]func(context.Context, *run) (topology, error){
@@ -109,6 +110,11 @@ func (s *defaultSentinels) nemeses() []Nemesis {
 		{
 			Name: "planned failover", About: "a replica is promoted, and Sentinel later demotes the old master",
 			long: true, lasts: about(demotionTime),
+			begin: lasting(func() error { s.servers.FailOver(); return nil }, s.mend),
+		},
+		{
+			Name: "short failover", About: "a replica is promoted, and the old master soon becomes its replica",
+			long: true, lasts: about(rejoinTime),
 			begin: lasting(func() error { s.servers.FailOver(); return nil }, s.mend),
 		},
 		{Name: "crash", About: "the master is killed, replaced, and restarted empty", long: true, begin: func(*rand.Rand) (func() error, error) {
