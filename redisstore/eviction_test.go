@@ -114,12 +114,12 @@ func TestEvictingServerRefusesHoldAtLeast(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer locker.Close(t.Context())
+	defer func() { _ = locker.Close(t.Context()) }()
 
 	servertest.RetryIfSlow(t, lease.CallTimeout, func() error {
 		_, err := locker.TryLock(t.Context(), ownName(), redlatch.Options{HoldAtLeast: time.Hour})
 		if _, refused := errors.AsType[*evictingError](err); !refused {
-			return fmt.Errorf("TryLock = %v, want a refusal", err)
+			return fmt.Errorf("TryLock = %w, want a refusal", err)
 		}
 		return nil
 	})

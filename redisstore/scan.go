@@ -18,9 +18,9 @@ func (s *Store) scan(ctx context.Context, prefix string, names []string) ([]stri
 	var mu sync.Mutex
 	scanServer := func(server redis.Cmdable) error {
 		keys := server.ScanType(ctx, 0, pattern, indexBatch, "string").Iterator()
-		for keys.Next(ctx) {
+		for key := range keys.Vals(ctx) {
 			// CheckName rejects auxiliary keys, which contain a control character.
-			if name, ok := s.keys.name(keys.Val()); ok && strings.HasPrefix(name, prefix) && lease.CheckName(name) == nil {
+			if name, ok := s.keys.name(key); ok && strings.HasPrefix(name, prefix) && lease.CheckName(name) == nil {
 				mu.Lock()
 				names = append(names, name)
 				mu.Unlock()
