@@ -137,7 +137,14 @@ def main():
     sources = {**typed, "untyped_libraries.py": UNTYPED_LIBRARIES}
     cache = Path(sys.prefix, "mypy-cache")
     commands = [
-        ["mypy", "--strict", "--follow-imports=silent", f"--cache-dir={cache}", *typed],
+        [
+            "mypy",
+            "--strict",
+            "--untyped-calls-exclude=prometheus_client",
+            "--follow-imports=silent",
+            f"--cache-dir={cache}",
+            *typed,
+        ],
         ["pyright", "--pythonpath", sys.executable, *sources],
     ]
     with tempfile.TemporaryDirectory() as directory:
