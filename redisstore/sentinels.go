@@ -35,9 +35,10 @@ type sentinelReport struct {
 	master    map[string]string // from the start of a promotion, this is the promoted replica
 	replicas  int               // those that follow the master and have not failed
 	sentinels int               // including this one
+	isolated  bool              // most Sentinels are out of its reach, so it may have missed a failover
 
 	// informed means that no failover can be under way without this Sentinel. Either it knows no replica,
-	// or it reaches the master and at least half of the Sentinels.
+	// or it reaches the master and is not isolated.
 	informed bool
 }
 
@@ -61,7 +62,8 @@ func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service 
 	}
 	r := sentinelReport{master: master, sentinels: len(others) + 1}
 	unreachable := len(slices.DeleteFunc(others, isReachable))
-	r.informed = len(replicas) == 0 || (isReachable(master) && 2*unreachable <= r.sentinels)
+	r.isolated = 2*unreachable > r.sentinels
+	r.informed = len(replicas) == 0 || (isReachable(master) && !r.isolated)
 	r.replicas = countReplicas(slices.DeleteFunc(replicas, func(r map[string]string) bool {
 		return hasFlag(r, "promoted") || hasFlag(r, "s_down") || r["master-link-status"] != "ok"
 	}))
@@ -94,44 +96,23 @@ func (r sentinelReport) names(m masterState) bool {
 // askSentinels returns the opinion of Options.Sentinels on a master. Without their responses, it pauses
 // until they would have demoted that master.
 //
-// Only the Sentinel that promotes a replica knows that at once. The others count more replicas than the
-// master has. Without such a difference, the first Sentinel that names the master settles the question.
+// Only the Sentinel that promotes a replica knows that at once, so it asks all of them. If one is missing,
+// it pauses while a replica may just have been promoted.
 func (s *Store) askSentinels(ctx context.Context, m masterState, acknowledged bool) opinion {
-	reports := make(chan sentinelReport, len(s.opts.Sentinels))
-	for _, sentinel := range s.opts.Sentinels {
-		go func() { reports <- querySentinel(ctx, sentinel, s.opts.Service) }()
-	}
-	var responses, approvals, dissents, sentinels int
-	var timeout <-chan time.Time
-collect:
-	for range s.opts.Sentinels {
-		var r sentinelReport
-		select {
-		case r = <-reports:
-		case <-timeout:
-			break collect
-		case <-ctx.Done():
-			break collect
-		}
-		if r.master["runid"] == "" { // the query failed, or the Sentinel has never reached its master
-			continue
-		}
-		if responses++; responses == 1 {
-			timeout = time.After(stragglerTimeout)
-		}
+	reports, now := s.querySentinels(ctx), elapsed.Now()
+	var approvals, dissents, sentinels, replicas int
+	replicasFailed := false
+	for _, r := range reports {
 		switch {
-		case !r.names(m):
+		case !r.names(m) && !r.isolated:
 			dissents++
-		case !r.informed && !acknowledged: // it may share a partition with the master
-		case r.replicas <= len(m.Replicas):
-			return opinion{replicasFailed: m.isSilent(acknowledged) && r.replicas == 0}
-		default:
-			approvals, sentinels = approvals+1, max(sentinels, r.sentinels)
+		case r.names(m) && (r.informed || acknowledged):
+			approvals, sentinels, replicas = approvals+1, max(sentinels, r.sentinels), max(replicas, r.replicas)
+			replicasFailed = replicasFailed || (m.isSilent(acknowledged) && r.replicas == 0)
 		}
 	}
-	now := elapsed.Now()
 	switch {
-	case responses == 0:
+	case len(reports) == 0:
 		return opinion{provisional: m.leftAt != 0 && now.Sub(m.leftAt) < demotionDelay}
 	case dissents > 0:
 		_ = s.followSentinel(ctx) // the next attempt repeats it
@@ -139,7 +120,37 @@ collect:
 	case approvals == 0:
 		return opinion{objection: errSentinelsCutOff}
 	}
-	return opinion{named: true, provisional: approvals < sentinels && now.Sub(max(m.seenAt, m.leftAt)) < promotionDelay}
+	leftAt := m.leftAt
+	if replicas > len(m.Replicas) { // one may have left before the Store first saw this master
+		leftAt = max(leftAt, m.seenAt)
+	}
+	justLeft := leftAt != 0 && now.Sub(leftAt) < promotionDelay
+	return opinion{named: true, provisional: justLeft && approvals < sentinels, replicasFailed: replicasFailed}
+}
+
+// querySentinels returns the reports of the Sentinels that respond in time and have reached their master.
+func (s *Store) querySentinels(ctx context.Context) (reports []sentinelReport) {
+	responses := make(chan sentinelReport, len(s.opts.Sentinels))
+	for _, sentinel := range s.opts.Sentinels {
+		go func() { responses <- querySentinel(ctx, sentinel, s.opts.Service) }()
+	}
+	var timeout <-chan time.Time
+	for range s.opts.Sentinels {
+		select {
+		case r := <-responses:
+			if r.master["runid"] != "" {
+				reports = append(reports, r)
+			}
+		case <-timeout:
+			return reports
+		case <-ctx.Done():
+			return reports
+		}
+		if len(reports) > 0 && timeout == nil {
+			timeout = time.After(stragglerTimeout)
+		}
+	}
+	return reports
 }
 
 // followSentinel makes a failover client close its connections to a replaced master. A client that may

@@ -16,8 +16,8 @@ var replicaMutants = []Mutant{
 	},
 	{
 		Name: "a master that Sentinel no longer names is trusted",
-		File: "redisstore/sentinels.go", Func: "Store.askSentinels",
-		Old: "case !r.names(m):", New: "case false:",
+		File: "redisstore/sentinels.go", Func: "sentinelReport.names",
+		Old: "return r.master[\"runid\"] == m.run ||", New: "return true ||",
 		Dir: "redisstore", Run: "TestReplacedMasterConfirmsNothing",
 	},
 	{
