@@ -4,8 +4,6 @@ package redisstore
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,7 +11,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/eviction"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
@@ -46,10 +43,10 @@ func TestEvictingServerRefusesWhatItCouldLose(t *testing.T) {
 		refused      string
 	}{
 		{"free memory", "volatile-ttl", empty, Options{}, ""},
-		{"LRU with many keys", "volatile-lru", small, Options{}, "job mark"},
-		{"LRU with few keys", "allkeys-lru", large, Options{}, "lock job mark"},
-		{"LFU", "allkeys-lfu", small, Options{}, "lock job mark"},
-		{"without waiting for replicas", "volatile-ttl", small, Options{Replicas: NoReplicas}, "lock job mark"},
+		{"LRU with many keys", "volatile-lru", small, Options{}, "job mark minimum"},
+		{"LRU with few keys", "allkeys-lru", large, Options{}, "lock job mark minimum"},
+		{"LFU", "allkeys-lfu", small, Options{}, "lock job mark minimum"},
+		{"without waiting for replicas", "volatile-ttl", small, Options{Replicas: NoReplicas}, "lock job mark minimum"},
 		{"accepted", "volatile-ttl", small, Options{AcceptEviction: true}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -75,8 +72,8 @@ func TestEvictingServerRefusesWhatItCouldLose(t *testing.T) {
 // refusedClaims joins with each kind of claim, and lists those that an evicting server refuses.
 func refusedClaims(t *testing.T, s driver.Store) string {
 	t.Helper()
-	job, vote := claim(long), claim(long)
-	job.OnSeal, vote.Vote = lease.SealFail, true
+	job, minimum, vote := claim(long), claim(long), claim(long)
+	job.OnSeal, minimum.HoldsAtLeast, vote.Vote = lease.SealFail, true, true
 	filling, end := eviction.Accept(t.Context())
 	defer end()
 	var refused []string
@@ -86,7 +83,7 @@ func refusedClaims(t *testing.T, s driver.Store) string {
 		claim lease.Claim
 	}{
 		{"lock", t.Context(), claim(long)}, {"job", t.Context(), job}, {"mark", t.Context(), markClaim()},
-		{"cache", filling, job}, {"vote", t.Context(), vote},
+		{"minimum", t.Context(), minimum}, {"cache", filling, job}, {"vote", t.Context(), vote},
 	} {
 		name := ownName()
 		c.claim.NoWait = true
@@ -103,26 +100,6 @@ func refusedClaims(t *testing.T, s driver.Store) string {
 		}
 	}
 	return strings.Join(refused, " ")
-}
-
-// LRU spares the lock, but not the seal that keeps the work from being repeated.
-func TestEvictingServerRefusesHoldAtLeast(t *testing.T) {
-	t.Parallel()
-	server := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--maxmemory", "16mb", "--maxmemory-policy", "allkeys-lru"}})
-	fill(t, server, 1000)
-	locker, err := redlatch.New(newStore(t, server.Addr(), Options{}), redlatch.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = locker.Close(t.Context()) }()
-
-	servertest.RetryIfSlow(t, lease.CallTimeout, func() error {
-		_, err := locker.TryLock(t.Context(), ownName(), redlatch.Options{HoldAtLeast: time.Hour})
-		if _, refused := errors.AsType[*evictingError](err); !refused {
-			return fmt.Errorf("TryLock = %w, want a refusal", err)
-		}
-		return nil
-	})
 }
 
 func TestEvictingServerStillReportsSealsAndRenews(t *testing.T) {

@@ -39,6 +39,8 @@ def test_full_server_refuses_jobs_but_not_caches(cache, name):
         refusal = pytest.raises(redlatch.Unavailable, match=r"is full.*eviction=accept")
         with refusal, client.once(name, every=3600, wait=0):
             pytest.fail("the job ran")
+        with pytest.raises(redlatch.Unavailable, match="is full"):
+            client.acquire(name, wait=0, hold_at_least=3600)
         with client.lock(name):  # LRU evicts the older entries first
             pass
 
