@@ -16,6 +16,7 @@ def master(private_redis_url):
         server.config_set("repl-timeout", 3600)
         replica = server.connection_pool.make_connection()
         replica.send_command("REPLCONF", "listening-port", 7001)
+        replica.read_response()  # the server rejects PSYNC while a response is pending
         replica.send_command("PSYNC", "?", -1)
         until(lambda: server.info("replication").get("slave0", {}).get("state") == "online")
         replica.send_command("REPLCONF", "ACK", 1)
