@@ -70,6 +70,13 @@ func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 func (b *tab) open(url string) {
 	b.t.Helper()
 	b.do(chromedp.Navigate(url))
+	b.waitForData()
+}
+
+// waitForData waits until a dashboard has read its store. It serves pages before that.
+func (b *tab) waitForData() {
+	b.t.Helper()
+	b.waitNoText("No data yet")
 }
 
 // eval returns the value of a JavaScript expression as a string.
@@ -137,6 +144,7 @@ func (b *tab) follow(selector string) {
 	b.eval("window.previousPage = true")
 	b.press(kb.Enter)
 	b.wait(`!window.previousPage && document.readyState === "complete"`)
+	b.waitForData()
 }
 
 func (b *tab) submit(field, text string) {

@@ -148,6 +148,7 @@ func TestFailedDemoJobKeepsItsOutput(t *testing.T) {
 	b := newTab(t)
 	b.open(serve(t, "--demo") + "job?name=feeds/import")
 	const newest = `document.querySelector("table.runs tbody .badge.danger").closest("tr").dataset.key`
+	b.wait(newest)
 	seeded := b.eval(newest)
 	b.wait(newest+" !== %q", seeded)
 	b.waitText("read 1200 rows")
