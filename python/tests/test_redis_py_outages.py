@@ -290,6 +290,13 @@ class Failover:
     def moved(self, name):
         return self.new.exists(name) and not self.former.exists(name)
 
+    def await_agent(self, client):
+        """Wait until the agent of a converted client locks on the new master."""
+        while not self.moved("scout"):
+            self.former.delete("scout")
+            self.new.delete("scout")
+            client.lock("scout", timeout=LONG).acquire(blocking=False)
+
 
 @in_event_loop
 async def test_new_lock_is_owned_after_a_planned_sentinel_failover(serve, caplog):
@@ -332,10 +339,7 @@ async def test_new_lock_is_owned_after_a_planned_sentinel_failover(serve, caplog
         await asyncio.to_thread(until, lambda: failover.former.info()["blocked_clients"])
 
         failover.run()
-        while not failover.moved("scout"):
-            failover.former.delete("scout")
-            failover.new.delete("scout")
-            scout.lock("scout", timeout=LONG).acquire(blocking=False)
+        failover.await_agent(scout)
 
         # This client learns of the new master while a connection to the former one is in use.
         await busy.connection_pool.get_master_address()
@@ -350,6 +354,35 @@ async def test_new_lock_is_owned_after_a_planned_sentinel_failover(serve, caplog
                 await check(lock)
             assert not failover.new.exists(name)
     assert not fallbacks(caplog)
+
+
+@in_event_loop
+async def test_former_master_does_not_decide_who_holds_a_lock(serve):
+    failover = Failover(serve)
+    async with AsyncExitStack() as stack:
+
+        async def acquire(module, call):
+            client = await stack.enter_async_context(converted(failover.connect(module)))
+            lock = client.lock(f"{call}:{module.__name__}", timeout=LONG)
+            assert await result(lock.acquire()) and await result(lock.owned())
+            until(lambda: failover.new.exists(lock.name))
+            return lock
+
+        calls = "extend", "reacquire", "owned"
+        locks = [[await acquire(module, call) for call in calls] for module in MODULES]
+        scout = await stack.enter_async_context(converted(failover.connect(redis)))
+        failover.run()
+        failover.await_agent(scout)
+
+        for extended, reacquired, owned in locks:
+            assert await result(extended.extend(LONG))
+            assert failover.former.ttl(extended.name) > LONG  # the client is still connected to it
+            assert failover.new.ttl(extended.name) > LONG
+
+            failover.new.mset({reacquired.name: "successor", owned.name: "successor"})
+            with pytest.raises(LockNotOwnedError):
+                await result(reacquired.reacquire())
+            assert not await result(owned.owned())
 
 
 @both_modules

@@ -48,6 +48,23 @@ def test_converted_lock_waits_for_a_replica_unless_it_opts_out(master, name):
         adopt(master, renew="with").lock(name, timeout=60).acquire(blocking=False)
 
 
+@pytest.mark.proof
+@pytest.mark.parametrize("call", ["owned", "reacquire", "extend"])
+def test_converted_lock_is_not_confirmed_by_a_master_alone(master, name, call):
+    import redis
+
+    from redlatch.redis_py import adopt
+
+    arguments = [60] if call == "extend" else []
+    lock = adopt(master, renew=False, replicas=0).lock(name, timeout=60)
+    assert lock.acquire() and getattr(lock, call)(*arguments)
+
+    waiting = adopt(master, renew=False).lock(name, timeout=60)
+    waiting.local.token = lock.local.token
+    with pytest.raises(redis.ConnectionError, match=r":7001 .* replicas=0"):
+        getattr(waiting, call)(*arguments)
+
+
 @pytest.mark.parametrize(
     ("options", "error", "message"),
     [

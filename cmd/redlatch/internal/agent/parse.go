@@ -49,6 +49,8 @@ func newRequest(op string) any {
 		return new(acquireRequest)
 	case "acquire_token":
 		return new(acquireTokenRequest)
+	case "confirm":
+		return new(confirmRequest)
 	case "once":
 		return new(onceRequest)
 	case "check":

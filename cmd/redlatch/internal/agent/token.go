@@ -5,6 +5,9 @@ import (
 	"errors"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // acquireTokenRequest acquires an exclusive lock for a client that also reads and extends it in the
@@ -26,6 +29,41 @@ func (r *acquireTokenRequest) start(ctx context.Context, s *session, c call) err
 	}
 	h.withToken, h.outlive = true, r.Outlive
 	return h.start(ctx, c)
+}
+
+// confirmRequest confirms what a client has read or extended in Redis, whether or not this agent
+// holds the lock.
+type confirmRequest struct {
+	header
+
+	Name  string `json:"name"`
+	Token string `json:"token"`
+	TTL   millis `json:"ttl_ms"`
+}
+
+func (r *confirmRequest) start(ctx context.Context, s *session, c call) error {
+	if s.Confirm == nil {
+		return errorf(codeUnsupported, "confirm requires a Redis store other than Redlock, but the store is %s", s.Store)
+	}
+	if err := lease.CheckName(r.Name); err != nil {
+		return invalidf("%v", err)
+	}
+	token, err := lease.ParseToken(r.Token)
+	if err != nil {
+		return invalidf("the token: %v", err)
+	}
+	return c.respondAsync(func() (response, error) {
+		ctx, cancel := context.WithTimeout(ctx, lease.CallTimeout)
+		defer cancel()
+		held, replicated, err := s.Confirm(ctx, driver.Ref{Name: r.Name, Token: token, TTL: r.TTL.Duration})
+		switch {
+		case err != nil:
+			return response{}, diagnose.ExplainDriver(err)
+		case replicated && !held:
+			return response{}, notHeldWithToken(r.Name)
+		}
+		return response{Replicated: replicated}, nil
+	})
 }
 
 // startWithToken releases a lock whether or not this agent still holds it.
@@ -51,7 +89,11 @@ func (r *releaseRequest) startWithToken(s *session, c call) error {
 func (s *session) releaseToken(name, token string) error {
 	err := s.Locks.Release(context.Background(), name, token)
 	if errors.Is(err, redlatch.ErrNotHeld) || errors.Is(err, redlatch.ErrHeld) {
-		return errorf(codeNotHeld, "lock %q is not held with this token", name)
+		return notHeldWithToken(name)
 	}
 	return err
+}
+
+func notHeldWithToken(name string) error {
+	return errorf(codeNotHeld, "lock %q is not held with this token", name)
 }

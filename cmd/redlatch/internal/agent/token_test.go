@@ -51,6 +51,7 @@ func TestDetachedLockGetsItsFinalLease(t *testing.T) {
 func TestInvalidUsesOfTokens(t *testing.T) {
 	withAgent(t, func(t *testing.T, f *fixture) {
 		f.call("acquire_token", `"name":"x","history":true`).fails("invalid")
+		f.call("confirm", `"name":"x","token":"t"`).fails("unsupported")
 		hold := f.call("acquire", `"name":"x"`).ok()
 		for _, fields := range []string{`"name":"x"`, `"token":"t"`, `"name":"x","token":"t"`, `"name":"x","token":"t","detach":true`, `"ttl_ms":1000`, `"detach":true,"ttl_ms":1000`} {
 			f.call("release", `"hold":%d,%s`, hold.id, fields).fails("invalid")
