@@ -56,6 +56,13 @@ type State struct {
 // enoughCandidates is how many keys an LRU policy must have to choose from, so that it spares a new one.
 const enoughCandidates = 1000
 
+// isFull reports whether a server is as full as one that evicts keys. Such a server stays at its limit,
+// except for the buffers that its clients have just freed. The count of evictions can be months old.
+func isFull(used, limit int64) bool {
+	const buffers = 1 << 20
+	return NearLimit(used, limit) && used+buffers >= limit/100*98
+}
+
 // Evicting returns nil unless a server is full and has evicted keys. field reads info, the output of INFO.
 func Evicting(info string, field func(name string) string) *State {
 	number := func(name string) int64 {
@@ -63,7 +70,7 @@ func Evicting(info string, field func(name string) string) *State {
 		return n
 	}
 	risk, reason := Assess(field)
-	if risk != driver.RiskHigh || number("evicted_keys") == 0 || !NearLimit(number("used_memory"), number("maxmemory")) {
+	if risk != driver.RiskHigh || number("evicted_keys") == 0 || !isFull(number("used_memory"), number("maxmemory")) {
 		return nil
 	}
 	policy, candidates := field("maxmemory_policy"), 0

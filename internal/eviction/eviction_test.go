@@ -35,3 +35,21 @@ func TestAssess(t *testing.T) {
 		}
 	}
 }
+
+func TestServerWithFreeMemoryIsNotEvicting(t *testing.T) {
+	for name, c := range map[string]struct {
+		evicted, used, limit string
+		evicting             bool
+	}{
+		"full":                         {"7", "999000000", "1000000000", true},
+		"full without evictions":       {"0", "999000000", "1000000000", false},
+		"evicted in an earlier peak":   {"7", "930000000", "1000000000", false},
+		"small, with freed buffers":    {"7", "15000000", "16000000", true},
+		"very small, and half is free": {"7", "1000000", "2000000", false},
+	} {
+		info := map[string]string{"maxmemory_policy": "volatile-lru", "evicted_keys": c.evicted, "used_memory": c.used, "maxmemory": c.limit}
+		if got := Evicting("", func(field string) string { return info[field] }) != nil; got != c.evicting {
+			t.Errorf("%s: evicting = %t, want %t", name, got, c.evicting)
+		}
+	}
+}
