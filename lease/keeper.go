@@ -342,7 +342,7 @@ func (l *Loss) describe() string {
 		}
 		return fmt.Sprintf("broken by %s: %s", Printable(l.By), Printable(l.Reason))
 	case Unsealed:
-		return fmt.Sprintf("the release took %v, too long to seal the lock: %v", l.After.Round(time.Millisecond), l.Cause)
+		return fmt.Sprintf("it was gone when its release arrived after %v, so it is not sealed: %v", l.After.Round(time.Millisecond), l.Cause)
 	case HeldTooLong:
 		return fmt.Sprintf("reached the maximum hold time of %v", l.After)
 	}
