@@ -95,7 +95,11 @@ func TestLockSurvivesARestartWithoutData(t *testing.T) {
 					got, _ := waiter.Lock(t.Context(), "x", o)
 					next <- got
 				}()
-				time.Sleep(wait)
+				servertest.Eventually(t, servertest.Patience, "the waiter's claim", func() bool {
+					q, err := holder.Inspect(t.Context(), "x")
+					return name == "plain" || (err == nil && len(q.Waiters()) == 1) // plain mode has no queue
+				})
+				time.Sleep(wait) // the age of the hold
 				server.Kill()
 				time.Sleep(wait)
 				server.Restart()
