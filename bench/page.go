@@ -42,6 +42,10 @@ var pageTables = []pageTable{
 		{"16 threads: locks/s", "python-names-16", rate},
 		{"256 asyncio tasks", "python-names-256", rate},
 	}},
+	{manualFile, "python-replica", []column{
+		{"1 thread: locks/s", "python-replica-1", rate},
+		{"16 threads", "python-replica-16", rate},
+	}},
 	{manualFile, "python-startup", []column{
 		{"a script's first lock", "python-script", firstLock},
 		{"a forked job's lock", "python-forks", waitP50},

@@ -53,7 +53,7 @@ func startDistantReplica(t testing.TB) (url string) {
 	servertest.Eventually(t, servertest.Patience, "the replica to follow", func() bool {
 		return replica.Info("replication")["master_link_status"] == "up"
 	})
-	return "redis://" + master.Addr() + "?replicas=1"
+	return "redis://" + master.Addr()
 }
 
 func startDistantRedlock(t testing.TB) (url string) {
