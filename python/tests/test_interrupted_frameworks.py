@@ -4,9 +4,11 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
+import golang
 from recipes import request, running, serving
 
 PROGRAMS = Path(__file__).parent / "blocks"
@@ -36,6 +38,37 @@ def test_fastapi():
         assert request(port, "GET", "/dependency") == (200, "unharmed")
         assert request(port, "GET", "/coroutine") == (200, "lost")
         assert request(port, "GET", "/job") == (200, first)
+
+
+def test_event_loop_survives_a_view_that_calls_asynchronous_code(start):
+    """Under ASGI, the view's thread runs these calls for tasks of the server's event loop."""
+    child = start("""
+        import asyncio, os
+        from asgiref.sync import async_to_sync, sync_to_async
+        from interrupts import lock, lose, work, work_while_watched
+
+        def query(held):
+            lose(held)
+            work_while_watched()
+
+        async def fetch(held):
+            await asyncio.gather(sync_to_async(query)(held))
+
+        def view():
+            try:
+                with lock() as held:
+                    async_to_sync(fetch)(held)
+                    work()
+            except redlatch.LockLost:
+                return "lost"
+
+        try:
+            say(asyncio.run(sync_to_async(view)()))
+        except KeyboardInterrupt:
+            say("the event loop has ended")
+            os._exit(0)  # the view's thread still waits for it
+    """)
+    assert child.finish() == ["lost"]
 
 
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
@@ -136,6 +169,29 @@ def test_django_connection_stays_usable(place, scope, rows, start, postgres_url)
         main() if is_main else ThreadPoolExecutor().submit(main).result()
     """)
     assert child.finish() == [rows]
+
+
+def test_pymysql_connection_stays_usable(start):
+    source = """
+        import pymysql
+        from concurrent.futures import ThreadPoolExecutor
+        from contextlib import suppress
+        from interrupts import lock, lose_soon
+
+        def main():
+            cursor = pymysql.connect(host="127.0.0.1", port={port}, user="root").cursor()
+            with suppress(redlatch.LockLost), lock() as held:
+                lose_soon(held)
+                while True:
+                    cursor.execute("SELECT SLEEP(0.2)")
+            cursor.execute("SELECT 'usable'")
+            say(*cursor.fetchone())
+
+        main()
+        ThreadPoolExecutor().submit(main).result()
+    """
+    with golang.start_store("mysql") as url:
+        assert start(source.format(port=urlsplit(url).port)).finish() == ["usable"] * 2
 
 
 # Each defines query, which returns its argument through a connection or a pool of one.

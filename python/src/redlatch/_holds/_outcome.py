@@ -33,9 +33,14 @@ def is_successful_exit(error: BaseException | None) -> bool:
 
     An exit is no success either if it handles an interruption, such as KeyboardInterrupt.
     """
+    return is_own_exit_with_zero(error) and not any(map(_comes_from_outside, _frames.chain(error)))
+
+
+def is_own_exit_with_zero(error: BaseException | None) -> bool:
+    """Like is_successful_exit, but ignore the exception that the exit handles."""
     if not isinstance(error, SystemExit) or error.code not in (None, 0):
         return False
-    return not any(map(_comes_from_outside, _frames.chain(error)))
+    return not _comes_from_outside(error)
 
 
 def _comes_from_outside(error: BaseException) -> bool:
