@@ -167,6 +167,25 @@ def inner_statements_are_completed():
 
 
 @case
+def two_signals_in_the_tracer():
+    """They find the same place, but no call is blocked. The traced code can be anywhere."""
+
+    def signal_twice(_):
+        _tracing.unwatch(signal_twice)
+        for _ in range(2):
+            block._interrupter.on_signal(sys._getframe(1))
+        steps.append("the tracer continued")
+
+    block, steps = lock(), []
+    with raises_lost(), block as held:
+        held._hold.record_loss(redlatch.LockLost("lost"))
+        _tracing.watch(signal_twice, threading.get_ident(), [sys._getframe()], {work.__code__})
+        work()
+    _tracing.unwatch(block._interrupter._at_safe_point)
+    assert steps
+
+
+@case
 def logging_and_queues_stay_usable():
     log, items = logging.Logger("busy"), queue.Queue()
     with open(os.devnull, "w") as stream, ThreadPoolExecutor() as pool:
