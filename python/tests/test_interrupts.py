@@ -66,12 +66,12 @@ def test_block_is_interrupted_in_a_pool_whose_thread_survives(form):
 
 
 def test_exit_after_the_interrupt_raises_and_fails_an_inner_job():
-    with pytest.raises(redlatch.LockLost):
-        with redlatch.lock("x", ttl=LONG) as held, redlatch.once("job", every=LONG):
-            try:
-                work(held)
-            except KeyboardInterrupt:  # the program expects Ctrl-C
-                sys.exit(0)
+    job = redlatch.once("job", every=LONG)
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x", ttl=LONG) as held, job:
+        try:
+            work(held)
+        except KeyboardInterrupt:  # the program expects Ctrl-C
+            sys.exit(0)
     assert redlatch.mark("job", every=LONG)
 
 
