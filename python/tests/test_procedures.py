@@ -8,6 +8,7 @@ import select
 import socket
 import socketserver
 import subprocess
+import sys
 import threading
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -20,7 +21,7 @@ import golang
 import pages
 import recipes
 import redlatch
-from fleet import HOSTS, ORDER, PLAIN, Fleet, Programs, events
+from fleet import HOSTS, ORDER, PLAIN, Fleet, events
 from restartable import HOST, RestartableRedis
 from support import LONG, command, until
 
@@ -82,9 +83,11 @@ def shell(script, **variables):
     return subprocess.check_output(["sh", "-ec", script], env=os.environ | variables, text=True)
 
 
-def for_each_tenant(recipe):
-    """Replace a recipe's job with those of the fleet."""
-    return re.sub(r" report\b", " reports/$TENANT", recipe)
+def copy_completed_jobs(new_client_arguments=""):
+    """Run the script that copies the completed jobs."""
+    script = pages.example(MOVING, "new.mark")
+    script = script.replace('["NEW_URL"]', f'["NEW_URL"]{new_client_arguments}')
+    subprocess.run([sys.executable, "-c", script], check=True)
 
 
 def inline_command(start):
@@ -104,16 +107,10 @@ def assert_paused(url, job):
         client.acquire(job, pause=True)
 
 
-def in_both_stores():
-    """Return the programs that lock in both stores."""
-    return Programs(
-        python=pages.example(MOVING, "def ship"),
-        lock_command=(
-            f"redlatch run -w 60 {ORDER} -- "
-            f"redlatch run --store env:NEW_URL -w 60 {ORDER} -- ./ship.sh"
-        ),
-        job_command=for_each_tenant(pages.example(MOVING, "exec ./report.sh", "sh")),
-    )
+def with_order_lock(python, lock_command):
+    """Return programs that lock the order in another way. Their jobs stay in the old store."""
+    _, report = PLAIN.python.split("\n\n")
+    return dataclasses.replace(PLAIN, python=f"{python}\n{report}", lock_command=lock_command)
 
 
 def test_changing_only_the_url_is_unsafe(two_stores, fleet):
@@ -126,62 +123,13 @@ def test_changing_only_the_url_is_unsafe(two_stores, fleet):
 
 @pytest.mark.parametrize("two_stores", ["redis to postgres", "mysql to redis"], indirect=True)
 def test_locking_in_both_stores(two_stores, fleet):
-    _, new = two_stores
+    in_both = pages.example(MOVING, "def ship")
+    in_new = re.sub(r"@redlatch.lock.*\n", "", in_both)
+    old_command = f"redlatch run -w 60 {ORDER} --"
+    new_command = f"redlatch run --store env:NEW_URL -w 60 {ORDER} -- ./ship.sh"
     fleet.start()
-    fleet.deploy(in_both_stores())
-    fleet.deploy(REDLATCH_URL=new)
-    fleet.stop()
-    fleet.check()
-
-
-def test_job_that_is_running_in_the_new_store_is_no_success_in_the_old(two_stores, fleet):
-    old, new = two_stores
-    nested = ["sh", "-c", pages.example(MOVING, "exec ./report.sh", "sh")]
-    with redlatch.Client(new) as client, client.once("report", per="day", tz="UTC"):
-        assert subprocess.run(nested, check=False).returncode == 75
-        assert not has_succeeded(old, "report")
-
-
-def test_event_is_first_only_if_neither_store_has_seen_it(two_stores):
-    recipe = {}
-    exec(pages.example(MOVING, "def is_first"), recipe)
-    with recipe["new"] as new:
-        redlatch.mark("seen-in-old", every=86400)
-        new.mark("seen-in-new", every=86400)
-        names = "seen-in-old", "seen-in-new", "unseen", "unseen"
-        assert list(map(recipe["is_first"], names)) == [False, False, True, False]
-        assert not new.mark("unseen", every=86400)
-
-
-def test_each_store_has_its_own_row_of_fences(two_stores, postgres_url, fleet):
-    """No write is rejected, although the lock is contended in every mixture of hosts."""
-    _, new = two_stores
-
-    def also_writing(programs, statement):
-        indented = statement.replace("\n", "\n        ")
-        source = f"""
-import psycopg
-connection = psycopg.connect({postgres_url!r}, autocommit=True)
-ship_only = ship
-
-def write_invoices():
-    work("invoices")
-
-def ship(order_id):
-    ship_only(order_id)
-    for _ in range(4):  # long enough for another host to start waiting
-        {indented}
-"""
-        return dataclasses.replace(programs, python=programs.python + source)
-
-    def in_one_store(resource):
-        return f"""with redlatch.lock("invoices") as held, connection.transaction():
-    held.guard_transaction(connection.cursor(), {resource!r})
-    write_invoices()"""
-
-    fleet.start(also_writing(PLAIN, in_one_store(None)))
-    fleet.deploy(also_writing(in_both_stores(), pages.example(MOVING, "guard_transaction")))
-    fleet.deploy(also_writing(PLAIN, in_one_store("invoices-2")), REDLATCH_URL=new)
+    fleet.deploy(with_order_lock(in_both, f"{old_command} {new_command}"))
+    fleet.deploy(with_order_lock(in_new, new_command))
     fleet.stop()
     fleet.check()
 
@@ -196,14 +144,53 @@ def test_stopping_and_switching(two_stores, fleet):
     assert "backup" in listing
     assert "deploy" in listing
 
-    copy_success = for_each_tenant(pages.example(MOVING, "--require-success", "sh"))
+    copy_completed_jobs()
     pending = len(events("succeed"))
     for tenant in range(pending + 1):
-        shell(f"{copy_success.strip()} || true", TENANT=str(tenant))
         assert has_succeeded(new, f"reports/{tenant}") == (tenant < pending)
     command("pause", "--store", new, "backup", "--for", "1h")
     fleet.start(REDLATCH_URL=new)
     assert_paused(new, "backup")
+
+
+WINDOWS = {
+    "scheduled": {"schedule": "0 0 * * *", "tz": "UTC"},
+    "daily": {"per": "day", "tz": "UTC"},
+    "interval": {"every": LONG},
+    "issue#12": {"every": LONG},
+    "keyed": {"slot": "a b/c", "keep": LONG},
+}
+
+
+@pytest.mark.parametrize(
+    "two_stores", ["redis to postgres", "mysql to redis", "etcd to mysql"], indirect=True
+)
+def test_script_copies_only_completed_work(two_stores, fleet):
+    _, new_url = two_stores
+    for name, window in WINDOWS.items():
+        with redlatch.once(f"done/{name}", attempts=2, **window) as run:
+            run.result = '{"kind":"cache","begun":1}'
+        with suppress(ZeroDivisionError), redlatch.once(f"failed/{name}", attempts=2, **window):
+            raise ZeroDivisionError
+        assert redlatch.mark(f"marked/{name}", **window)
+    redlatch.fill("entry", lambda: "old", keep=LONG)
+    redlatch.acquire("broken").detach(ttl=LONG)
+    command("break", "broken", "--yes", "--reason", "it is stuck")
+    redlatch.close()
+
+    copy_completed_jobs()
+
+    with redlatch.Client(new_url) as new:
+        for name, window in WINDOWS.items():
+            with pytest.raises(redlatch.AlreadyDone), new.once(f"done/{name}", **window):
+                pass
+            with new.once(f"failed/{name}", attempts=1, **window):
+                pass
+            assert not new.mark(f"marked/{name}", **window)
+        assert new.fill("entry", lambda: "new", keep=LONG) == "new"
+        assert new.who("broken").state == "free"
+    scheduled = "once", "--store", new_url, "--schedule", "0 0 * * *", "--tz", "UTC"
+    assert command(*scheduled, "done/scheduled", "--", "echo", "ran again") == ""
 
 
 @pytest.mark.parametrize("caller", ["python", "command"])
@@ -235,10 +222,7 @@ def test_switching_keeps_the_end_of_an_interval(
 
     assert try_job(old, hours=11)  # the record of a job with every=23h that ran 12 hours ago
     shell(pages.example(MOVING, "redlatch wait", "sh"))
-    status, _ = pages.example(MOVING, "--require-success", "sh").split("&&")
-    printed = shell(status.replace(" ".join(DAILY), "--every 23h"))
-    [left] = re.findall(r"expires in (\S+)", printed)
-    shell(pages.example(MOVING, "--every", "sh").replace("LEFT", left))
+    copy_completed_jobs()
 
     assert not try_job(new, hours=23)
     record = json.loads(
@@ -323,18 +307,10 @@ def test_changing_the_namespace(monkeypatch, private_redis_url, fleet):
     for variable in "REDLATCH_URL", "OLD_URL", "NEW_URL":
         monkeypatch.setenv(variable, private_redis_url)
     monkeypatch.setenv("REDLATCH_NAMESPACE", "old")
-    both = in_both_stores()
-    inner = "--store env:NEW_URL", "--namespace new"
-    in_both_namespaces = Programs(
-        python=both.python.replace('["NEW_URL"]', '["NEW_URL"], namespace="new"'),
-        lock_command=both.lock_command.replace(*inner),
-        job_command=both.job_command.replace(*inner).replace(
-            " exec", " REDLATCH_NAMESPACE=old exec"
-        ),
-    )
     fleet.start()
-    fleet.deploy(in_both_namespaces)
-    fleet.deploy(REDLATCH_NAMESPACE="new")
+    fleet.stop()
+    copy_completed_jobs(', namespace="new"')
+    fleet.start(REDLATCH_NAMESPACE="new")
 
 
 class HostName(socketserver.ThreadingTCPServer):
@@ -461,13 +437,15 @@ def test_replicating_redis_that_has_a_replica(
     fleet.await_work()
 
 
-@pytest.mark.parametrize("parameters", ["", "?replicas=all&ttl=60s"])
+@pytest.mark.parametrize(("parameters", "other_replicas"), [("", 0), ("?replicas=all&ttl=60s", 1)])
 def test_replacing_the_master_of_sentinel(
-    monkeypatch, start_redis, two_redis_servers, fleet, parameters
+    monkeypatch, start_redis, two_redis_servers, fleet, parameters, other_replicas
 ):
+    """The fleet keeps working. With several replicas, only replicas=all rules out a lost lock."""
     old, new = two_redis_servers
-    replica = start_redis("repl-diskless-sync-delay 0", f"replicaof {HOST} {old.port}")
-    await_replicas(old, 1)
+    for _ in range(other_replicas):
+        start_redis("repl-diskless-sync-delay 0", f"replicaof {HOST} {old.port}")
+    await_replicas(old, other_replicas)
     sentinel = start_redis(
         f"sentinel monitor locks {HOST} {old.port} 1",
         "sentinel down-after-milliseconds locks 5000",
@@ -481,21 +459,27 @@ def test_replacing_the_master_of_sentinel(
         replicas = sentinel.call("SENTINEL SLAVES", "locks")
         return [each for each in replicas if each["master-link-status"] == "ok"]
 
-    until(linked_replicas)
+    def clients_know_the_replicas():
+        """A client notices a replica within two seconds of its first copy."""
+        return all(int(each["age"]) > 3 for each in old.call("CLIENT LIST", "TYPE", "replica"))
+
+    until(lambda: len(linked_replicas()) == other_replicas)
     monkeypatch.setenv("REDLATCH_URL", f"redis+sentinel://{HOST}:{sentinel.port}/locks{parameters}")
     fleet.start()
     command("pause", "backup", "--for", "1h")
-    replicate(old, new)
-    until(lambda: str(new.port) in str(sentinel.call(*inline_command("SENTINEL REPLICAS").split())))
-    fleet.stop()
-    sentinel.call(*inline_command("SENTINEL FAILOVER").split())
-    until(lambda: master_port() != old.port)
-    old.stop()
-    sentinel.call(*inline_command("SENTINEL RESET").split())
-    [master] = [server for server in (new, replica) if server.port == master_port()]
-    await_replicas(master, 1)
-    until(linked_replicas)
-    fleet.start()
+    fleet.expects_errors = True
+    with redlatch.lock("long-work") as held:
+        replicate(old, new)
+        list_replicas = inline_command("SENTINEL REPLICAS").split()
+        until(lambda: str(new.port) in str(sentinel.call(*list_replicas)))
+        until(lambda: len(linked_replicas()) == other_replicas + 1)
+        until(clients_know_the_replicas)
+        sentinel.call(*inline_command("SENTINEL FAILOVER").split())
+        until(lambda: master_port() != old.port)
+        old.stop()
+        sentinel.call(*inline_command("SENTINEL RESET").split())
+        fleet.await_work()
+        held.renew()
     assert_paused(os.environ["REDLATCH_URL"], "backup")
 
 
