@@ -1,5 +1,6 @@
 """Runs the examples that docs/python/cache.md shows or links to."""
 
+import asyncio
 import json
 import subprocess
 import sys
@@ -9,6 +10,7 @@ from urllib.parse import quote
 
 import pytest
 import redis
+import redis.asyncio
 
 import pages
 import recipes
@@ -71,6 +73,41 @@ def test_celery_beat_refreshes_a_price(start, monkeypatch, private_redis_url, tm
     assert "ValueError" in subprocess.run(task, capture_output=True, text=True, check=False).stderr
     assert read_price() == "1095"
     assert shop.recorded("price").count(reader.pid) == 1
+
+
+def test_elected_task_refreshes_an_asynchronous_price(caplog, monkeypatch, redis_url):
+    """The test replaces only the recipe's interval, so that each load ends when it says so."""
+    source = pages.example(PAGE, "keep_prices_fresh").replace("sleep(30)", "sleep(0)")
+
+    async def serve():
+        loading, results = asyncio.Queue(), asyncio.Queue()
+
+        async def load_price(id):
+            loading.put_nowait(id)
+            return int(await results.get())
+
+        async def finish_load(result):
+            """End the load in progress, and wait until the next one has begun."""
+            results.put_nowait(result)
+            assert await loading.get() == 42
+
+        async with redis.asyncio.Redis.from_url(redis_url) as cache:
+            monkeypatch.setattr(shop, "async_cache", cache, raising=False)
+            monkeypatch.setattr(shop, "load_price_async", load_price, raising=False)
+            recipe = {}
+            exec(source, recipe)
+            workers = [asyncio.create_task(recipe["keep_prices_fresh"]()) for _ in range(2)]
+            assert await loading.get() == 42
+            for result, price in ("995", 995), ("1095", 1095), ("not a number", 1095), ("5", 5):
+                await finish_load(result)
+                assert await recipe["price"](42) == price
+            assert len((await redlatch.who_async("refresh-prices")).holders) == 1
+            for worker in workers:
+                worker.cancel()
+            await asyncio.wait(workers)
+
+    asyncio.run(serve())
+    assert caplog.text.count("the refresh failed") == 1
 
 
 @pytest.mark.parametrize("is_evicted", [False, True])
