@@ -55,14 +55,14 @@ def test_every_row_has_a_test():
     assert len(LINES) == TABLE.count("\n| ") - 1
 
 
-@rows("`SET NX PX`", "`SETNX`", "the watchdog", "a retry limit")
+@rows("`SET NX PX`", "`SETNX`", "the watchdog")
 def test_block_holds_the_lock(line):
     name = line.split('"')[1]
     assert run(f"{line} inside = is_held(name)", name=name)["inside"]
     assert_released(name)
 
 
-@rows("`SETNX`", "a retry limit")
+@rows("`SETNX`")
 def test_held_lock_is_refused(line):
     with closing(redlatch.Client()) as other:
         other.acquire("job:report").detach(ttl=3600)

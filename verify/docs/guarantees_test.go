@@ -69,7 +69,7 @@ var guaranteeTests = map[string][]guaranteeTest{
 	// On Redis, a stopped process stays connected, so it is granted the lock once. That delays the
 	// queue by up to about 10 s. On files, only a stopped process delays the queue.
 	// Options.Confirm and Config.MaxWaiters each make the order between processes exact.
-	"First come, first served": {
+	"Fair locks: first come, first served": {
 		{"Redis, Sentinel, Cluster", "redisstore", "TestConformance"},
 		{"Redis, Sentinel, Cluster", "redisstore", "TestAFrozenProcessCostsOneGrant"},
 		{"plain Redis, Redlock", "redisstore", "TestAPlainReleaseWakesTheNextOneInTheProcess"},

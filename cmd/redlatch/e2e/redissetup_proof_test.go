@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -33,8 +34,11 @@ func TestPrintedClusterSetupPassesDoctor(t *testing.T) {
 	wantWorkingSetup(t, url, "strict")
 
 	// Only an administrator may read the cluster's state and timeout.
-	_, parameters, _ := strings.Cut(url, "&") // the first is the password
-	administrator := "redis+cluster://" + c.Nodes[0].Addr() + "?" + parameters
+	advice := regexp.MustCompile("add `&(ttl=\\w+)`").FindStringSubmatch(contentsOf(t, "../../../"+replicatedRedisPage))
+	if advice == nil {
+		t.Fatalf("%s does not give the TTL for a Cluster", replicatedRedisPage)
+	}
+	administrator := "redis+cluster://" + c.Nodes[0].Addr() + "?" + advice[1]
 	waitForCheck(t, administrator, "cluster", "ok")
 	waitForCheck(t, administrator, "fail-over", "ok")
 }
