@@ -212,6 +212,12 @@ def test_users_with_one_display_name_cannot_share_a_cart() -> None:
     assert [by_id(first), by_id(second)] == ["cart 1", "cart 2"]
 
 
+def test_rejection_says_how_to_keep_the_name() -> None:
+    update = redlatch.lock("users/{user}")(lambda user: None)
+    with pytest.raises(TypeError, match=r"pass str\(value\) to keep the same name"):
+        update(User(1, "Alex"))
+
+
 def test_conversion_is_checked_with_the_text_that_it_prints() -> None:
     class Secret(str):
         def __repr__(self) -> str:
