@@ -27,7 +27,8 @@ POOL = "gpus/" + os.environ["MACHINE_NAME"]  # omit the machine for resources th
 
 @contextlib.contextmanager
 def free_gpu() -> Iterator[str]:
-    with redlatch.lock(POOL, slots=len(GPUS)), contextlib.ExitStack() as locks:
+    slot = redlatch.lock(POOL, slots=len(GPUS), on_lost="kill")
+    with slot, contextlib.ExitStack() as locks:
         while True:
             for gpu in GPUS:
                 try:
