@@ -1,6 +1,9 @@
-"""forget inside Django's transactions."""
+"""forget and loads inside Django's transactions."""
 
+import gc
+import pickle
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -121,3 +124,29 @@ def test_error_of_keep_for_is_raised_if_it_aborted_the_transaction():
 
     with pytest.raises(LookupError), atomic():
         redlatch.fill("price", lambda: "new", keep=LONG, keep_for=keep_for)
+
+
+class Price:
+    """A value that can have a weak reference."""
+
+    def __init__(self, cents):
+        self.cents = cents
+
+
+def test_transaction_retains_only_the_latest_load_of_an_entry():
+    caches = DictCache(), DictCache()
+
+    def price(cents, cache):
+        def load():
+            connections["default"].cursor().execute("SELECT 1")
+            return Price(cents)
+
+        return redlatch.fill("price", load, keep=LONG, cache=cache, serializer=pickle)
+
+    with atomic():
+        earlier = weakref.ref(price(1, caches[0]))
+        for cache in caches:
+            price(2, cache)
+        gc.collect()
+        assert earlier() is None
+    assert [price(3, cache).cents for cache in caches] == [2, 2]

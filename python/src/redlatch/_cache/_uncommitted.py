@@ -1,8 +1,10 @@
 """Keeps a load from publishing rows that its Django transaction may still roll back."""
 
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
+from weakref import WeakValueDictionary
 
 from .. import _transactions
 from .._agent._blocking import BlockingConnection
@@ -48,14 +50,31 @@ def record_queries(transport: Transport) -> Iterator[set[Any]]:
         yield queried
 
 
-def after_commits(connections: list[Any], action: Callable[[], object]) -> None:
-    """Call action after the last of the connections has committed, unless one rolls back."""
+class _Hook:
+    """Calls an action after a number of commits."""
 
-    def count_commit() -> None:
-        remaining.pop()
-        if not remaining:
-            action()
+    def __init__(self, commits: int, action: Callable[[], object]) -> None:
+        self._remaining = commits
+        self.action: Callable[[], object] | None = action
 
-    remaining = list(connections)
+    def __call__(self) -> None:
+        self._remaining -= 1
+        if not self._remaining and self.action:
+            self.action()
+
+
+_hooks: WeakValueDictionary[object, _Hook] = WeakValueDictionary()  # by thread and entry
+
+
+def after_commits(connections: list[Any], entry: object, action: Callable[[], object]) -> None:
+    """Call action after the last of the connections has committed, unless one rolls back.
+
+    It cancels the thread's earlier action for the entry. Otherwise, a loop in one transaction would
+    retain a value for each call.
+    """
+    key = threading.get_ident(), entry
+    if earlier := _hooks.get(key):
+        earlier.action = None
+    hook = _hooks[key] = _Hook(len(connections), action)
     for connection in connections:
-        connection.on_commit(count_commit)
+        connection.on_commit(hook)
