@@ -131,6 +131,8 @@ def describes(entry: Entry, option: str) -> bool:
 def declaration(entry: Entry) -> str | None:
     """Return an entry's signature or type, if it has one that concerns its users."""
     definition = entry.definition
+    if entry.name.endswith("_async"):
+        return None  # its docstring links to the blocking form, which has the same arguments
     if definition.is_function:
         keyword = "async def" if "async" in definition.labels else "def"
         return signature(f"{keyword} {definition.name}", definition)
