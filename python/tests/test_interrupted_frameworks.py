@@ -71,6 +71,27 @@ def test_event_loop_survives_a_view_that_calls_asynchronous_code(start):
     assert child.finish() == ["lost"]
 
 
+def test_block_does_not_end_before_its_asynchronous_code(start):
+    """async_to_sync runs it in another thread, which an interrupt would leave running."""
+    child = start("""
+        import asyncio
+        from contextlib import suppress
+        from asgiref.sync import async_to_sync
+        from interrupts import lock, lose, work
+
+        async def job(held):
+            lose(held)
+            await asyncio.sleep(0.2)  # the interrupter has many opportunities
+            say("the job has ended")
+
+        with suppress(redlatch.LockLost), lock() as held:
+            async_to_sync(job)(held)
+            work()
+        say("the block has ended")
+    """)
+    assert child.finish() == ["the job has ended", "the block has ended"]
+
+
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
 def test_celery(pool, monkeypatch, private_redis_url):
     import celery

@@ -65,13 +65,17 @@ def test_block_is_interrupted_in_a_pool_whose_thread_survives(form):
         assert pool.submit(redlatch.lock("z")(lambda: "next")).result() == "next"
 
 
-def test_exit_after_the_interrupt_raises_and_fails_an_inner_job():
+@pytest.mark.parametrize("clean_up", [lambda: None, lambda: 1 / 0], ids=["cleanup", "failure"])
+def test_exit_after_the_interrupt_raises_and_fails_an_inner_job(clean_up):
     job = redlatch.once("job", every=LONG)
     with pytest.raises(redlatch.LockLost), redlatch.lock("x", ttl=LONG) as held, job:
         try:
             work(held)
         except KeyboardInterrupt:  # the program expects Ctrl-C
-            sys.exit(0)
+            try:
+                clean_up()
+            finally:
+                sys.exit(0)
     assert redlatch.mark("job", every=LONG)
 
 
