@@ -16,7 +16,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
@@ -147,10 +146,13 @@ func (s *redisServer) configured(key, broken, sound string) func(*rand.Rand) (fu
 	return lasting(set(broken), set(sound))
 }
 
+// restoreGrace is lines.RestoreGrace. This package must also build with the last release, which lacks it.
+const restoreGrace = 2 * time.Second
+
 // restart starts the server. The outage lasts until the workers may acquire again.
 func (s *redisServer) restart() error {
 	s.server.Restart()
-	time.Sleep(lines.RestoreGrace)
+	time.Sleep(restoreGrace)
 	return nil
 }
 
