@@ -2,39 +2,50 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
-// Confirm is for a client that has read or extended a lock's key through its own connection, and so
-// may have used a master that is being replaced. It renews ref, whose TTL may be 0, and reports
-// whether the lock is held. It repeats the renewal while a replica stops or starts.
+// Confirm is for a client that has read or extended an exclusive lock's key through its own connection,
+// and so may have used a master that is being replaced. It renews ref, and reports whether the lock is
+// held. A TTL of 0 leaves the lock's key unchanged. After an error, it tries again for a few seconds,
+// because the Store may notice a failover later than the client.
 //
-// If the Store waits for no replica, replicated is false and the other results are zero, even in an
-// outage. The client's own response then suffices.
+// If the Store waits for no replica, held and replicated are false, and the client's own response
+// suffices. The only error then is a missing permission.
 func (s *Store) Confirm(ctx context.Context, ref driver.Ref) (held, replicated bool, err error) {
+	if !s.waitsByDefault() && s.replicas == nil {
+		return false, false, nil
+	}
 	for began := elapsed.Now(); ; {
 		out := s.Renew(ctx, []driver.Ref{ref})[0]
-		if !s.waitsForReplicas() {
+		if protocol.ServerCode(out.Err) == "NOPERM" {
+			return false, false, out.Err
+		}
+		if !s.mayFailOver() {
 			return false, false, nil
 		}
-		if !retryUnconfirmed(ctx, began, out.Err) {
+		fault, classified := errors.AsType[*driver.Fault](out.Err)
+		mayRecover := classified && fault.Kind == driver.Unavailable
+		if !mayRecover || !pauseForFailover(ctx, began) {
 			return out.Err == nil && out.State == lease.Held, true, out.Err
 		}
 	}
 }
 
-// waitsForReplicas reports whether any server that the Store has used needs more than its own response.
-func (s *Store) waitsForReplicas() bool {
-	if s.kind.Sentinel && s.waitsByDefault() {
-		return true // a new master has no replica yet, but the former one may still serve the client
+// mayFailOver reports whether a write to any server that the Store has used needs a confirmation.
+func (s *Store) mayFailOver() bool {
+	if s.replicas != nil || s.kind.Sentinel { // Sentinel's new master has no replica, while the old one still serves
+		return true
 	}
 	for _, one := range s.servers.Range {
 		if s.confirmsGrants(one.(*server)) {
 			return true
 		}
 	}
-	return s.replicas != nil
+	return false
 }

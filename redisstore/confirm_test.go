@@ -7,7 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
 func TestConfirm(t *testing.T) {
@@ -29,10 +32,13 @@ func TestConfirm(t *testing.T) {
 	awaitWorking(t, master, 1)
 	expireSurvey(s)
 	ref.TTL = 0
-	before := mustDo(t, master, "PTTL", key).(int64)
-	want(ref, true, true)
-	if after := mustDo(t, master, "PTTL", key).(int64); after > before+1 {
-		t.Errorf("a TTL of 0 extended the lease from %d ms to %d ms", before, after)
+	err := clientOf(t, &redis.Options{Addr: master.Addr()}).Watch(t.Context(), func(tx *redis.Tx) error {
+		want(ref, true, true)
+		_, err := tx.TxPipelined(t.Context(), func(pipe redis.Pipeliner) error { return pipe.Ping(t.Context()).Err() })
+		return err
+	}, key)
+	if err != nil {
+		t.Errorf("a TTL of 0 changed the lock's key: %v", err)
 	}
 
 	ref.TTL = 10 * long
@@ -45,7 +51,13 @@ func TestConfirm(t *testing.T) {
 	other.Name = "free"
 	want(other, false, true)
 
+	restricted := as(t, master, "user", "~other:*", "&*", "+@all")
+	if _, _, err := restricted.Confirm(t.Context(), ref); protocol.ServerCode(err) != "NOPERM" {
+		t.Errorf("without permission for the key, Confirm returned %v", err)
+	}
+
 	replica.Stop()
+	ref.TTL = 0
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if held, replicated, err := s.Confirm(ctx, ref); held || !replicated || err == nil {

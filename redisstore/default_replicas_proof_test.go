@@ -4,6 +4,7 @@ package redisstore
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -99,4 +100,28 @@ func TestClusterExcusesAReplicaOnlyAfterItHasFailed(t *testing.T) {
 		}
 	}
 	wantWrites(t, s, held)
+}
+
+// A write that waits for a replica is sent to the master in the client's slot map, which can be outdated.
+func TestRenewalFollowsAClusterFailover(t *testing.T) {
+	t.Parallel()
+	cluster := servertest.Cluster(t, servertest.ClusterConfig{NodeTimeout: time.Hour})
+	options := Options{Prefix: "{lock}:"} // one master has every name
+	renewing, confirming := clusterStore(t, cluster, options), clusterStore(t, cluster, options)
+	former := cluster.Master("lock")
+	held := acquire(t, renewing, "held")
+	eventually(t, "the replica", func() bool { return len(replicationOf(t, former).Working()) == 1 })
+	replica := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(node *servertest.RedisServer) bool {
+		return node.Addr() == replicationOf(t, former).Working()[0]
+	})]
+	expireSurvey(renewing)
+	mustRenew(t, renewing, held, lease.Held)
+	mustRenew(t, confirming, held, lease.Held)
+
+	mustDo(t, replica, "CLUSTER", "FAILOVER")
+	eventually(t, "the demotion", func() bool { return replicationOf(t, former).IsReplica })
+	mustRenew(t, renewing, held, lease.Held)
+	if isHeld, _, err := confirming.Confirm(t.Context(), held); !isHeld || err != nil {
+		t.Errorf("Confirm = %t, %v, want true", isHeld, err)
+	}
 }

@@ -252,6 +252,11 @@ func isUnconfirmed(err error) bool {
 // retryUnconfirmed reports whether to repeat a join or break that ended with err. It pauses first. A
 // replica that stops or stalls then delays even a call that does not wait, instead of failing it.
 func retryUnconfirmed(ctx context.Context, began lease.Instant, err error) bool {
+	return err != nil && isUnconfirmed(err) && pauseForFailover(ctx, began)
+}
+
+// pauseForFailover pauses between two attempts of a call, and reports whether it has time for another.
+func pauseForFailover(ctx context.Context, began lease.Instant) bool {
 	const pause, reserved = 50 * time.Millisecond, 500 * time.Millisecond
-	return err != nil && isUnconfirmed(err) && timeLeft(ctx, began, lease.CallTimeout) > reserved && elapsed.Pause(ctx, pause)
+	return timeLeft(ctx, began, lease.CallTimeout) > reserved && elapsed.Pause(ctx, pause)
 }

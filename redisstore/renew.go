@@ -19,10 +19,18 @@ const renewBatch = 500
 
 // Renew implements [driver.Store].
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
-	if protocol.ClusterOf(s.client) != nil {
-		return s.renewPerMaster(ctx, refs)
+	if protocol.ClusterOf(s.client) == nil {
+		return s.renewAll(ctx, refs)
 	}
-	return s.renewAll(ctx, refs)
+	// A renewal that waits for a replica cannot follow a redirect. A batch is not repeated, because that
+	// would delay its other results, and its caller repeats failures.
+	for began := elapsed.Now(); ; {
+		outcomes := s.renewPerMaster(ctx, refs)
+		wasRedirected := len(refs) == 1 && protocol.ServerCode(outcomes[0].Err) == "MOVED"
+		if !wasRedirected || !s.retryMigration(ctx, began, outcomes[0].Err) {
+			return outcomes
+		}
+	}
 }
 
 // renewPerMaster renews on each cluster master separately. A cluster pipeline waits for all masters, so

@@ -180,6 +180,29 @@ def test_lock_that_outlasts_its_process_has_its_whole_timeout(start, redis_url, 
     assert old.ttl(name) == about(TIMEOUT)
 
 
+def test_finalizer_can_check_and_release_a_lock_at_exit(start, redis_url, old, name):
+    program = f"""
+        import redis
+        from redlatch.redis_py import adopt
+
+        class Worker:
+            def __init__(self):
+                self.lock = client.lock({name!r}, timeout={TIMEOUT})
+                assert self.lock.acquire() and self.lock.fence
+
+            def __del__(self):
+                if self.lock.owned():
+                    self.lock.release()
+
+        client = adopt(redis.Redis.from_url({redis_url!r}), renew=False)
+        worker = Worker()
+    """
+    child = start(program, stderr=subprocess.PIPE)
+    assert child.stderr.read() == ""
+    child.finish()
+    assert not old.exists(name)
+
+
 def test_ttl_may_be_a_timedelta_and_a_later_adopt_removes_it(old, name):
     with adopt(old, renew=True, ttl=timedelta(seconds=TTL)).lock(name):
         assert old.ttl(name) == about(TTL)

@@ -49,17 +49,20 @@ def test_converted_lock_waits_for_a_replica_unless_it_opts_out(master, name):
 
 
 @pytest.mark.proof
-@pytest.mark.parametrize("call", ["owned", "reacquire", "extend"])
-def test_converted_lock_is_not_confirmed_by_a_master_alone(master, name, call):
+@pytest.mark.parametrize(
+    ("call", "keys"), [("owned", "*"), ("reacquire", "*"), ("extend", "*"), ("owned", "app:*")]
+)
+def test_converted_lock_is_not_confirmed_by_a_master_alone(master, name, call, keys):
     import redis
 
     from redlatch.redis_py import adopt
 
+    master.execute_command("ACL SETUSER default resetkeys", f"~{keys}")
     arguments = [60] if call == "extend" else []
-    lock = adopt(master, renew=False, replicas=0).lock(name, timeout=60)
+    lock = adopt(master, renew=False, replicas=0).lock(f"app:{name}", timeout=60)
     assert lock.acquire() and getattr(lock, call)(*arguments)
 
-    waiting = adopt(master, renew=False).lock(name, timeout=60)
+    waiting = adopt(master, renew=False).lock(lock.name, timeout=60)
     waiting.local.token = lock.local.token
     with pytest.raises(redis.ConnectionError, match=r":7001 .* replicas=0"):
         getattr(waiting, call)(*arguments)
