@@ -367,3 +367,29 @@ func TestClusterClientThatRewritesKeysIsRefused(t *testing.T) {
 		t.Errorf("with a hook: %v, want a refusal", err)
 	}
 }
+
+// A restarted master has no replica yet. Each WAIT would take a second, so others would acquire the lock.
+func TestRestoreDoesNotWaitForTheReplicaOfAnEarlierRun(t *testing.T) {
+	t.Parallel()
+	for name, notice := range map[string]func(*Store){
+		"after a query":             func(s *Store) { _ = s.identity.query(t.Context()) },
+		"after a failed connection": func(s *Store) { s.identity.disconnected.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			master := serveMaster(t)
+			replica := startReplica(t, master)
+			awaitWorking(t, master, 1)
+			s := newStore(t, master.Addr(), Options{})
+			held := acquire(t, s, "held")
+			replica.Kill()
+			master.Restart()
+
+			notice(s)
+			mustRenew(t, s, held, lease.Gone)
+			if waits := master.CommandStats()["wait"]; waits > 0 {
+				t.Errorf("the renewal sent WAIT %d times", waits)
+			}
+		})
+	}
+}

@@ -109,11 +109,13 @@ func (s *Store) prepareWrite(ctx context.Context, client protocol.Conn, key stri
 		client = w.master
 	}
 	w.guard = &s.serverOf(w.master).guard
-	w.surveys = w.guard.survey.takeTurn(elapsed.Now())
 	m, _, expires := w.guard.survey.state()
+	mayHaveRestarted := len(m.Working()) > 0 && s.mayHaveRestarted(ctx, key)
+	w.surveys = w.guard.survey.takeTurn(elapsed.Now()) || mayHaveRestarted
 
 	// A cluster client cannot route INFO with a script, and a record should not have to be repeated.
-	surveysFirst := w.master != nil || (purpose == protocol.Record && expires == 0)
+	// After a restart, WAIT would time out, because the replicas have not returned yet.
+	surveysFirst := w.master != nil || (purpose == protocol.Record && expires == 0) || mayHaveRestarted
 	if w.surveys && surveysFirst {
 		if err := w.guard.survey.read(ctx, client); err != nil {
 			protocol.ReloadSlots(ctx, s.client, err)

@@ -21,6 +21,7 @@ import (
 type identity struct {
 	s      *Store
 	server protocol.Conn
+	master *redis.Client // the same as server on a Cluster, and otherwise nil
 
 	disconnected atomic.Bool  // a connection has failed since the last response to a query
 	graceEnd     atomic.Int64 // a lease.Instant, before which the Store does not acquire; see restart.go
@@ -69,6 +70,9 @@ func (i *identity) query(ctx context.Context) error {
 	age := elapsed.Now().Sub(i.s.restarts.opened) // first, so that a slow response cannot add to it
 	// On error, info is empty.
 	info, err := reconnecting(ctx, i.s, func() (string, error) { return i.server.Info(ctx).Result() })
+	if err == nil {
+		i.s.serverOf(i.master).guard.survey.recordRestart(info)
+	}
 	if i.record(info, err, age) {
 		i.s.Tell(driver.Notice{})
 		i.s.subscriber.pollAll()

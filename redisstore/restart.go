@@ -58,10 +58,16 @@ func (s *Store) identityOf(ctx context.Context, lock string) *identity {
 	}
 	known, ok := s.restarts.masters.Load(master)
 	if !ok {
-		known, _ = s.restarts.masters.LoadOrStore(master, &identity{s: s, server: master})
+		known, _ = s.restarts.masters.LoadOrStore(master, &identity{s: s, server: master, master: master})
 		known.(*identity).learn()
 	}
 	return known.(*identity)
+}
+
+// mayHaveRestarted reports whether a connection to a lock key's server has failed since its last query.
+func (s *Store) mayHaveRestarted(ctx context.Context, lock string) bool {
+	i := s.identityOf(ctx, lock)
+	return i != nil && s.restores() && i.disconnected.Load()
 }
 
 // admit calls acquire, which may acquire a lock key. It returns errRestarted instead while holders

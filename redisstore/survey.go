@@ -68,6 +68,14 @@ func (v *survey) read(ctx context.Context, server protocol.Conn) error {
 	return err
 }
 
+// recordRestart applies a whole response to INFO if the listed replicas belong to another run of the
+// server. Waiting for them would delay a holder that must restore its lock.
+func (v *survey) recordRestart(info string) {
+	if m, _, _ := v.state(); len(m.Working()) > 0 && m.run != parseNode(info).ID {
+		_, _ = v.record(info, nil, true) // it fails only with an error
+	}
+}
+
 // record applies a response to INFO, which has all sections if whole is set, and otherwise only that
 // on replication. A server that denies INFO is taken to have neither replicas nor evictions.
 func (v *survey) record(info string, err error, whole bool) (masterState, error) {
