@@ -301,7 +301,7 @@ const (
 	Expired     Why = iota // the lease expired because renewal was disabled or the process was paused
 	Unreachable            // the lease expired while the store did not respond
 	Taken                  // the store reports another holder
-	Vanished               // the lock was deleted, evicted, or lost in a failover
+	Vanished               // the lock was deleted, evicted, or lost in a restart or failover
 	Broken                 // an operator broke it
 	HeldTooLong            // MaxHold was reached
 	Unsealed               // the hold was valid, but its release arrived too late to apply a seal or HoldAtLeast
@@ -352,5 +352,5 @@ func (l *Loss) describe() string {
 	if l.Evicted {
 		return "the store no longer has it"
 	}
-	return "the store no longer has it (deleted, evicted, or lost in a failover)"
+	return "the store no longer has it (deleted, evicted, or lost in a restart or failover)"
 }

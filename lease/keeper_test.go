@@ -85,7 +85,7 @@ func TestLossReasons(t *testing.T) {
 			time.Minute, "the lease expired without a renewal, 1m0s after the lock was acquired"},
 		{"released in time", terms, func(k *Keeper) { k.Released() }, time.Minute, ""},
 		{"released after the loss", terms, func(k *Keeper) { k.Gone(at(time.Second), Loss{Why: Vanished}); k.Released() },
-			time.Minute, "the store no longer has it (deleted, evicted, or lost in a failover)"},
+			time.Minute, "the store no longer has it (deleted, evicted, or lost in a restart or failover)"},
 	}
 	for _, test := range tests {
 		t.Run(test.says, func(t *testing.T) {
