@@ -4,7 +4,6 @@ package main
 
 import (
 	"errors"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +20,9 @@ var distantStores = []crowdStore{
 	{name: "redis", title: "Redis in another site", start: func(t testing.TB) string {
 		return "redis://" + inAnotherSite(t, servertest.Redis(t, servertest.RedisConfig{}).Addr())
 	}},
-	{name: "replica", title: "local Redis that waits for a replica in another site", start: startDistantReplica},
+	{name: "replica", title: "local Redis that waits for a replica in another site", start: func(t testing.TB) string {
+		return "redis://" + startMaster(t, siteRoundTrip).Addr()
+	}},
 	{name: "redlock", title: "Redlock in three sites", start: startDistantRedlock},
 	{name: "etcd", title: "etcd in three sites, at a follower", start: func(t testing.TB) string {
 		cluster := servertest.Etcd(t, servertest.EtcdConfig{Members: 3, PeerProxy: true})
@@ -41,19 +42,6 @@ var distantStores = []crowdStore{
 // inAnotherSite returns the address of a proxy that adds siteRoundTrip to the path to addr.
 func inAnotherSite(t testing.TB, addr string) string {
 	return servertest.NewLink(t, addr, siteRoundTrip/2).Addr()
-}
-
-func startDistantReplica(t testing.TB) (url string) {
-	master := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--repl-diskless-sync-delay", "0"}})
-	host, port, err := net.SplitHostPort(inAnotherSite(t, master.Addr()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	replica := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--replicaof", host, port}})
-	servertest.Eventually(t, servertest.Patience, "the replica to follow", func() bool {
-		return replica.Info("replication")["master_link_status"] == "up"
-	})
-	return "redis://" + master.Addr()
 }
 
 func startDistantRedlock(t testing.TB) (url string) {

@@ -3,11 +3,10 @@
 package main
 
 import (
-	"fmt"
 	"net"
+	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
@@ -15,25 +14,20 @@ const noReplica = "no replica"
 
 // pythonWithReplica measures what waiting for a replica costs. Each contender has its own master.
 func pythonWithReplica(l ownLoad) scenario {
-	setups := []struct {
-		name  string
-		start func(server) (server, error)
-	}{
-		{noReplica, func(s server) (server, error) { return s, nil }},
-		{"a replica on the same host", func(s server) (server, error) { return s.anotherWithReplica(0) }},
-		{"a replica with a network delay", func(s server) (server, error) { return s.anotherWithReplica(time.Millisecond) }},
-	}
 	return scenario{columns: withCost(rate), base: noReplica, open: func(s server) (all []contender, err error) {
 		p, err := currentPython()
 		if err != nil {
 			return nil, err
 		}
-		for _, setup := range setups {
-			master, err := setup.start(s)
-			if err != nil {
-				return nil, err
-			}
-			round, err := l.start(master, pythonClient{library: ours, runtime: p})
+		for _, setup := range []struct {
+			name   string
+			master server
+		}{
+			{noReplica, s},
+			{"a replica on the same host", s.anotherWithReplica(0)},
+			{"a replica with a network delay", s.anotherWithReplica(time.Millisecond)},
+		} {
+			round, err := l.start(setup.master, pythonClient{library: ours, runtime: p})
 			if err != nil {
 				return nil, err
 			}
@@ -44,29 +38,27 @@ func pythonWithReplica(l ownLoad) scenario {
 }
 
 // anotherWithReplica starts a master, and a replica that is a round trip away from it.
-func (s server) anotherWithReplica(roundTrip time.Duration) (server, error) {
-	master, err := s.another(servertest.RedisConfig{Args: []string{"--repl-diskless-sync-delay", "0"}})
-	if err != nil {
-		return server{}, err
-	}
-	addr := master.addr
+func (s server) anotherWithReplica(roundTrip time.Duration) server {
+	t, end := servertest.Alone()
+	s.atEnd(end)
+	master := startMaster(t, roundTrip)
+	return server{master, master.Addr(), s.cleanups}
+}
+
+// startMaster returns a master whose replica is a round trip away from it.
+func startMaster(t testing.TB, roundTrip time.Duration) *servertest.RedisServer {
+	master := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--repl-diskless-sync-delay", "0"}})
+	addr := master.Addr()
 	if roundTrip > 0 {
-		proxy, err := master.relay()
-		if err != nil {
-			return server{}, err
-		}
-		proxy.Delay(relay.Both, roundTrip/2)
-		addr = proxy.Addr()
+		addr = servertest.NewLink(t, addr, roundTrip/2).Addr()
 	}
-	host, port, _ := net.SplitHostPort(addr) // a listener's address is valid
-	replica, err := s.another(servertest.RedisConfig{Args: []string{"--replicaof", host, port}})
+	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return server{}, err
+		t.Fatal(err)
 	}
-	for end := time.Now().Add(servertest.Patience); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		if replica.Info("replication")["master_link_status"] == "up" {
-			return master, nil
-		}
-	}
-	return server{}, fmt.Errorf("the replica did not follow its master within %v", servertest.Patience)
+	replica := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--replicaof", host, port}})
+	servertest.Eventually(t, servertest.Patience, "the replica to follow", func() bool {
+		return replica.Info("replication")["master_link_status"] == "up"
+	})
+	return master
 }
