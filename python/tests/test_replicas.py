@@ -48,6 +48,20 @@ def test_converted_lock_waits_for_a_replica_unless_it_opts_out(master, name):
         adopt(master, renew="with").lock(name, timeout=60).acquire(blocking=False)
 
 
+def test_denied_confirmation_does_not_end_the_conversion(private_redis_url, name):
+    import redis
+
+    from redlatch.redis_py import adopt
+
+    with adopt(redis.Redis.from_url(private_redis_url), renew="with") as client:
+        with client.lock(name, timeout=60) as lock:
+            client.execute_command("ACL SETUSER default -evalsha -eval")
+            assert lock.owned()
+            client.execute_command("ACL SETUSER default +@all")
+        with client.lock(name, timeout=60) as lock:
+            assert lock.fence
+
+
 @pytest.mark.proof
 @pytest.mark.parametrize(
     ("call", "keys"), [("owned", "*"), ("reacquire", "*"), ("extend", "*"), ("owned", "app:*")]
