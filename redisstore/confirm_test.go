@@ -43,8 +43,8 @@ func TestConfirm(t *testing.T) {
 
 	ref.TTL = 10 * long
 	want(ref, true, true)
-	if left := time.Duration(mustDo(t, replica, "PTTL", key).(int64)) * time.Millisecond; left <= long {
-		t.Errorf("the replica's lease is %v, want about %v", left, ref.TTL)
+	if left := mustDo(t, replica, "PTTL", key).(int64); left <= long.Milliseconds() {
+		t.Errorf("the replica's lease is %d ms, want about %v", left, ref.TTL)
 	}
 
 	other := ref

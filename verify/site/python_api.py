@@ -13,9 +13,7 @@ TOPICS = {
     "Caching": "cached CachedFunction fill forget Cache Serializer",
     "Clients": "configure Client close Event",
     "Inspection": "who Status Holder",
-    "Exceptions": (
-        "LockError LockHeld LockLost Unavailable AlreadyDone AttemptsSpent Paused"
-    ),
+    "Exceptions": ("LockError LockHeld LockLost Unavailable AlreadyDone AttemptsSpent Paused"),
     "Types and constants": "Lock LockAll Once Cached FENCE_SCHEMA MYSQL_FENCE_SCHEMA",
 }
 
