@@ -92,6 +92,26 @@ def test_block_does_not_end_before_its_asynchronous_code(start):
     assert child.finish() == ["the job has ended", "the block has ended"]
 
 
+def test_synchronous_work_of_that_code_is_interrupted(start):
+    child = start("""
+        import time
+        from asgiref.sync import async_to_sync, sync_to_async
+        from interrupts import LONG, lock, lose_soon, raises_lost
+
+        def query(held):
+            lose_soon(held)
+            time.sleep(LONG)
+
+        async def job(held):
+            await sync_to_async(query)(held)
+
+        with raises_lost(), lock() as held:
+            async_to_sync(job)(held)
+        say("interrupted")
+    """)
+    assert child.finish() == ["interrupted"]
+
+
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
 def test_celery(pool, monkeypatch, private_redis_url):
     import celery
