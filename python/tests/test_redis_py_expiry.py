@@ -194,7 +194,8 @@ def test_finalizer_can_check_and_release_a_lock_at_exit(start, redis_url, old, n
                 if self.lock.owned():
                     self.lock.release()
 
-        client = adopt(redis.Redis.from_url({redis_url!r}), renew=False)
+        # With RESP3, redis-py imports a module when it reconnects, which fails during an exit.
+        client = adopt(redis.Redis.from_url({redis_url!r}, protocol=2), renew=False)
         worker = Worker()
     """
     child = start(program, stderr=subprocess.PIPE)

@@ -369,7 +369,9 @@ async def test_former_master_does_not_decide_who_holds_a_lock(serve):
             return lock
 
         calls = "extend", "reacquire", "owned"
-        locks = [[await acquire(module, call) for call in calls] for module in MODULES]
+        locks = []
+        for module in MODULES:
+            locks.append([await acquire(module, call) for call in calls])
         scout = await stack.enter_async_context(converted(failover.connect(redis)))
         failover.run()
         failover.await_agent(scout)
