@@ -74,20 +74,24 @@ def test_event_loop_survives_a_view_that_calls_asynchronous_code(start):
 def test_block_does_not_end_before_its_asynchronous_code(start):
     """async_to_sync runs it in another thread, which an interrupt would leave running."""
     child = start("""
-        import asyncio
         from contextlib import suppress
         from asgiref.sync import async_to_sync
-        from interrupts import lock, lose, work
+        from interrupts import lock, lose, work, work_while_watched
 
         async def job(held):
             lose(held)
-            await asyncio.sleep(0.2)  # the interrupter has many opportunities
+            for _ in range(2):  # only the second signal finds a blocking call
+                work_while_watched(is_over=has_ended.is_set)
             say("the job has ended")
 
+        has_ended = threading.Event()
         with suppress(redlatch.LockLost), lock() as held:
-            async_to_sync(job)(held)
-            work()
-        say("the block has ended")
+            try:
+                async_to_sync(job)(held)
+                work()
+            finally:
+                say("the block has ended")
+                has_ended.set()
     """)
     assert child.finish() == ["the job has ended", "the block has ended"]
 

@@ -62,6 +62,29 @@ def test_denied_confirmation_does_not_end_the_conversion(private_redis_url, name
             assert lock.fence
 
 
+def test_confirmation_is_repeated_if_the_agent_fails(private_redis_url, name, monkeypatch):
+    import redis
+
+    from redlatch.redis_py import _hold, adopt
+
+    call, agents = _hold._call, []
+
+    async def kill_first_agent(transport, agent, request):
+        agents.append(agent)
+        if len(agents) == 1:
+            agent.process._child.kill()
+            until(agent.process.exited)
+        return await call(transport, agent, request)
+
+    with adopt(redis.Redis.from_url(private_redis_url), renew=False) as client:
+        lock = client.lock(name, timeout=60)
+        assert lock.acquire()
+        monkeypatch.setattr(_hold, "_call", kill_first_agent)
+        assert lock.owned()
+    first, second = agents
+    assert second is not first
+
+
 @pytest.mark.proof
 @pytest.mark.parametrize(
     ("call", "keys"), [("owned", "*"), ("reacquire", "*"), ("extend", "*"), ("owned", "app:*")]
