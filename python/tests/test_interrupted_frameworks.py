@@ -96,24 +96,36 @@ def test_block_does_not_end_before_its_asynchronous_code(start):
     assert child.finish() == ["the job has ended", "the block has ended"]
 
 
-def test_synchronous_work_of_that_code_is_interrupted(start):
+def test_blocking_call_of_that_code_returns_first(start):
+    """An interrupt would pass through the tasks of another thread, and leave their work running."""
     child = start("""
-        import time
+        from concurrent.futures import ThreadPoolExecutor
+        from contextlib import suppress
         from asgiref.sync import async_to_sync, sync_to_async
-        from interrupts import LONG, lock, lose_soon, raises_lost
+        from interrupts import lock, lose, work, work_while_watched
+
+        def respond(held):
+            lose(held)
+            for _ in range(2):  # only the second signal finds a blocking call
+                work_while_watched(is_over=has_ended.is_set)
 
         def query(held):
-            lose_soon(held)
-            time.sleep(LONG)
+            try:
+                ThreadPoolExecutor().submit(respond, held).result()
+                say("the call has returned")
+            finally:
+                has_ended.set()
 
         async def job(held):
             await sync_to_async(query)(held)
 
-        with raises_lost(), lock() as held:
+        has_ended = threading.Event()
+        with suppress(redlatch.LockLost), lock() as held:
             async_to_sync(job)(held)
-        say("interrupted")
+            work()
+        say("the block has ended")
     """)
-    assert child.finish() == ["interrupted"]
+    assert child.finish() == ["the call has returned", "the block has ended"]
 
 
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
