@@ -63,6 +63,23 @@ def test_denied_confirmation_does_not_end_the_conversion(private_redis_url, name
             assert lock.fence
 
 
+def test_confirmation_finds_a_permitted_prefix(private_redis_url):
+    """A key with a hash tag is permitted under the empty prefix, but other keys are not."""
+    import redis
+
+    from redlatch.redis_py import adopt
+
+    with adopt(redis.Redis.from_url(private_redis_url), renew=False, replicas=0) as producer:
+        producer.execute_command("ACL SETUSER default resetkeys ~app:*")
+        sent = producer.lock("app:sent", timeout=60)
+        assert sent.acquire()
+    with adopt(redis.Redis.from_url(private_redis_url), renew=False) as worker:
+        assert worker.lock("app:{tag}:own", timeout=60).acquire()
+        received = worker.lock(sent.name, timeout=60)
+        received.local.token = sent.local.token
+        assert received.owned()
+
+
 def test_confirmation_is_repeated_if_the_agent_fails(private_redis_url, name, monkeypatch):
     import redis
 
