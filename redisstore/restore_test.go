@@ -206,6 +206,14 @@ func TestDelayedRestoreHasNoEffect(t *testing.T) {
 	}
 }
 
+// storeWithRealAge is newStore for a test of the pause after a restart, which steady prevents.
+func storeWithRealAge(t *testing.T, addr string, o Options) *Store {
+	t.Helper()
+	s := newStore(t, addr, o)
+	s.restarts.opened = elapsed.Now()
+	return s
+}
+
 func TestOlderStoreWaitsForHolders(t *testing.T) {
 	t.Parallel()
 	for name, restart := range map[string]func(t *testing.T, s *Store, server *servertest.RedisServer){
@@ -228,7 +236,7 @@ func TestOlderStoreWaitsForHolders(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server := serveInTime(t)
-			s := newStore(t, server.Addr(), Options{})
+			s := storeWithRealAge(t, server.Addr(), Options{})
 			acquire(t, s, "first")
 			restart(t, s, server)
 
@@ -260,16 +268,16 @@ func TestStoreDoesNotWaitForHolders(t *testing.T) {
 	t.Parallel()
 	for name, scene := range map[string]func(t *testing.T, server *servertest.RedisServer) *Store{
 		"a new server": func(t *testing.T, server *servertest.RedisServer) *Store {
-			return newStore(t, server.Addr(), Options{})
+			return storeWithRealAge(t, server.Addr(), Options{})
 		},
 		"flushed scripts": func(t *testing.T, server *servertest.RedisServer) *Store {
-			s := newStore(t, server.Addr(), Options{})
+			s := storeWithRealAge(t, server.Addr(), Options{})
 			acquire(t, s, "first")
 			mustDo(t, server, "SCRIPT", "FLUSH")
 			return s
 		},
 		"NoRestore": func(t *testing.T, server *servertest.RedisServer) *Store {
-			s := newStore(t, server.Addr(), Options{NoRestore: true})
+			s := storeWithRealAge(t, server.Addr(), Options{NoRestore: true})
 			ref := acquire(t, s, "first")
 			ref.Proof = lease.Proof{Acked: elapsed.Now(), Expires: elapsed.Now().Add(long)}
 			server.Restart()
@@ -277,7 +285,7 @@ func TestStoreDoesNotWaitForHolders(t *testing.T) {
 			return s
 		},
 		"a quorum's member": func(t *testing.T, server *servertest.RedisServer) *Store {
-			s, vote := newStore(t, server.Addr(), Options{}), claim(long)
+			s, vote := storeWithRealAge(t, server.Addr(), Options{}), claim(long)
 			vote.Vote = true
 			join(t, s, "first", vote, lease.Held)
 			server.Restart()

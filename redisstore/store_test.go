@@ -101,10 +101,11 @@ func storeOver(t *testing.T, client redis.UniversalClient, o Options) *Store {
 }
 
 // steady keeps the Store's subscription, and so its queue entries, when the server stalls. The Store
-// also lists its names despite a stall.
+// also lists its names despite a stall. It never counts as older than its server, whose uptime does not
+// grow while the clock is frozen.
 func steady(s *Store) *Store {
 	s.subscriber.silence, s.index.timeout = servertest.Patience, servertest.Patience
-	s.restarts.timeout = servertest.Patience
+	s.restarts.timeout, s.restarts.opened = servertest.Patience, s.restarts.opened.Add(long)
 	return s
 }
 
