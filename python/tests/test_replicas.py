@@ -80,6 +80,25 @@ def test_confirmation_finds_a_permitted_prefix(private_redis_url):
         assert received.owned()
 
 
+def test_denials_of_a_received_token_change_no_other_lock(private_redis_url):
+    import redis
+
+    from redlatch.redis_py import _lock, adopt
+
+    with adopt(redis.Redis.from_url(private_redis_url), renew=False, replicas=0) as producer:
+        sent = producer.lock("report:" + "a-" * _lock._MAX_PREFIXES, timeout=60)
+        assert sent.acquire()
+        producer.execute_command("ACL SETUSER default resetkeys ~app:*", f"~{sent.name}")
+    with adopt(redis.Redis.from_url(private_redis_url), renew=False) as worker:
+        assert worker.lock("app:{tag}:own", timeout=60).acquire()
+        received = worker.lock(sent.name, timeout=60)
+        received.local.token = sent.local.token
+        assert received.owned()
+
+        later = worker.lock("app:later", timeout=60)
+        assert later.acquire() and later.fence
+
+
 def test_confirmation_is_repeated_if_the_agent_fails(private_redis_url, name, monkeypatch):
     import redis
 
