@@ -10,6 +10,7 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/renewal"
 	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -63,6 +64,14 @@ func (h *hold) releaseSeal() (seal sealRequest) {
 		seal.until = max(seal.until, h.lease().Start().Add(h.atLeast))
 	}
 	return seal
+}
+
+// leaveValues returns the values for the context of a Leave.
+func (h *hold) leaveValues(seal sealRequest) context.Context {
+	if seal.until == 0 || !h.release.trusted {
+		return h.caller
+	}
+	return renewal.WithRef(h.caller, func() driver.Ref { return h.l.renewals.Ref(&h.entry) })
 }
 
 // sealApplied reports whether an earlier copy of a release left the wanted seal. The key normally

@@ -129,19 +129,22 @@ func (i *identity) inGrace() bool {
 
 // retryRestart reports whether to repeat a join that ended with err. It first waits for the holders.
 func (s *Store) retryRestart(ctx context.Context, lock string, err error) bool {
-	restarted := errors.Is(err, errRestarted)
-	if !restarted && !dialFailed(err) {
+	if !errors.Is(err, errRestarted) {
+		s.recordFailedDial(ctx, lock, err)
 		return false
 	}
 	i := s.identityOf(ctx, lock)
-	if i == nil {
-		return false
+	return i != nil && elapsed.Pause(ctx, lease.Instant(i.graceEnd.Load()).Sub(elapsed.Now()))
+}
+
+// recordFailedDial makes later calls check for a restart, if err shows that a lock key's server is down.
+func (s *Store) recordFailedDial(ctx context.Context, lock string, err error) {
+	if !dialFailed(err) {
+		return
 	}
-	if !restarted {
+	if i := s.identityOf(ctx, lock); i != nil {
 		i.disconnected.Store(true)
-		return false
 	}
-	return elapsed.Pause(ctx, lease.Instant(i.graceEnd.Load()).Sub(elapsed.Now()))
 }
 
 // dialFailed reports whether a new connection failed for a reason other than its caller's impatience.

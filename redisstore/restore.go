@@ -9,6 +9,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/internal/renewal"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -31,10 +32,7 @@ func (s *Store) renewOrRestore(ctx context.Context, refs []driver.Ref) []driver.
 	if len(lost) == 0 || !s.restores() {
 		return outcomes
 	}
-	limited, cancel := context.WithTimeout(ctx, s.restarts.timeout)
-	defer cancel()
-	// After an error, the holds stay lost.
-	restored, _ := reconnecting(limited, s, func() ([]int, error) { return s.restore(limited, refs, lost) })
+	restored := s.tryRestore(ctx, refs, lost)
 	if len(restored) == 0 {
 		return outcomes
 	}
@@ -46,6 +44,40 @@ func (s *Store) renewOrRestore(ctx context.Context, refs []driver.Ref) []driver.
 		outcomes[restored[n]] = out
 	}
 	return outcomes
+}
+
+// leaveOrRestore is leave for a claim's owner. Only a holder can store a seal, so it restores a hold
+// that the server has lost in a restart. A job that ends during the restart would otherwise run again.
+func (s *Store) leaveOrRestore(ctx context.Context, name string, l protocol.LeaveRequest) (lease.Standing, error) {
+	ref := renewal.RefOf(ctx)
+	if ref == nil || !l.Seal.Closed() || !s.restores() {
+		return s.leave(ctx, name, l)
+	}
+	withoutTombstone := l
+	withoutTombstone.Tombstone = protocol.Never // a tombstone would refuse the restore
+	first, err := s.leave(ctx, name, withoutTombstone)
+	failed := err != nil && !driver.Done(err)
+	needsTombstone := first.State == lease.Gone || l.Tombstone == protocol.Always
+	if failed || !needsTombstone {
+		return first, err
+	}
+	if vanished(first) && first.Holder == nil && !first.Seal.Closed() {
+		s.tryRestore(ctx, []driver.Ref{ref()}, []int{0})
+	}
+	second, err := s.leave(ctx, name, l)
+	if first.State != lease.Gone {
+		return first, err
+	}
+	second.Once, second.Repeated = first.Once && second.Once, first.Repeated || second.Repeated
+	return second, err
+}
+
+// tryRestore is restore with a timeout. After an error, the holds stay lost.
+func (s *Store) tryRestore(ctx context.Context, refs []driver.Ref, lost []int) []int {
+	ctx, cancel := context.WithTimeout(ctx, s.restarts.timeout)
+	defer cancel()
+	restored, _ := reconnecting(ctx, s, func() ([]int, error) { return s.restore(ctx, refs, lost) })
+	return restored
 }
 
 // deletedKeys matches the INFO of a server that has deleted keys, and so may have forgotten a ticket.

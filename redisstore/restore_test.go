@@ -14,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/internal/renewal"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -74,6 +75,29 @@ func (c *restartScene) breakHold(by *Store, seal lease.Seal) {
 	if _, err := by.Leave(c.Context(), "n", c.ref.Token.ID, 0, seal); err != nil {
 		c.Fatal(err)
 	}
+}
+
+// seal releases the hold with a record, as a Locker does.
+func (c *restartScene) seal() lease.Standing {
+	ctx := renewal.WithRef(c.Context(), func() driver.Ref { return c.ref })
+	st, err := c.holder.Leave(ctx, "n", c.ref.Token.ID, 0, lease.Seal{For: long, Value: "done"})
+	if err != nil {
+		c.Fatal(err)
+	}
+	return st
+}
+
+func TestSealRestoresItsLock(t *testing.T) {
+	t.Parallel()
+	inBothModes(t, "", func(c *restartScene) {
+		c.restart()
+		if st := c.seal(); st.State != lease.Held {
+			c.Errorf("the release returned %+v, want the hold", st)
+		}
+		if st := c.seal(); st.State != lease.Gone || st.Seal.Value != "done" {
+			c.Errorf("the repeated release returned %+v, want the record", st)
+		}
+	})
 }
 
 func TestRestoredLockKeepsItsFenceAndLease(t *testing.T) {
@@ -168,6 +192,9 @@ func TestLockIsNotRestored(t *testing.T) {
 			event(c)
 			before := mustDo(c.T, c.server, "GET", "lock:n")
 			mustRenew(c.T, c.holder, c.ref, lease.Gone)
+			if st := c.seal(); st.State != lease.Gone || st.Seal.Value != "" {
+				c.Errorf("the release returned %+v, want no hold and no record", st)
+			}
 			if after := mustDo(c.T, c.server, "GET", "lock:n"); after != before {
 				c.Errorf("the lock changed from %v to %v", before, after)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore"
 )
 
@@ -116,6 +117,48 @@ func TestLockSurvivesARestartWithoutData(t *testing.T) {
 				}
 				if got := <-next; got.Fence() <= held.Fence() {
 					t.Errorf("fence %d after %d", got.Fence(), held.Fence())
+				}
+			})
+		}
+	}
+}
+
+// The longer outage outlasts the first call of Seal, whose background retries then reach the server.
+func TestSealDuringARestartWithoutDataIsStored(t *testing.T) {
+	for name, setup := range restartSetups {
+		for _, outage := range []time.Duration{time.Second, lease.CallTimeout + time.Second} {
+			t.Run(name+"/"+outage.String(), func(t *testing.T) {
+				t.Parallel()
+				server, open := setup(t)
+				holder, waiter := lockerOn(t, open), lockerOn(t, open)
+				time.Sleep(2 * lines.UptimeError) // so that the uptime shows the processes to be older
+				held, err := holder.Lock(t.Context(), "x", redlatch.Options{TTL: time.Hour})
+				if err != nil {
+					t.Fatal(err)
+				}
+				waited := make(chan error, 1)
+				go func() {
+					_, err := waiter.Lock(t.Context(), "x", redlatch.Options{OnSeal: lease.SealFail})
+					waited <- err
+				}()
+				time.Sleep(time.Second) // the age of the hold
+				server.Kill()
+				sealed := make(chan error, 1)
+				go func() {
+					err := held.Seal(time.Hour, "done")
+					for errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(err, redlatch.ErrLost) {
+						err = held.Seal(time.Hour, "done")
+					}
+					sealed <- err
+				}()
+				time.Sleep(outage)
+				server.Restart()
+
+				if err := <-sealed; err != nil {
+					t.Errorf("Seal = %v", err)
+				}
+				if err := <-waited; !errors.Is(err, redlatch.ErrSealed) {
+					t.Errorf("the waiter got %v, want ErrSealed", err)
 				}
 			})
 		}
