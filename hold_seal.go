@@ -10,7 +10,7 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
-	"github.com/redlatch/redlatch/internal/renewal"
+	"github.com/redlatch/redlatch/internal/restorable"
 	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -71,7 +71,7 @@ func (h *hold) leaveValues(seal sealRequest) context.Context {
 	if seal.until == 0 || !h.release.trusted {
 		return h.caller
 	}
-	return renewal.WithRef(h.caller, func() driver.Ref { return h.l.renewals.Ref(&h.entry) })
+	return restorable.With(h.caller, func() driver.Ref { return h.l.renewals.Ref(&h.entry) })
 }
 
 // sealApplied reports whether an earlier copy of a release left the wanted seal. The key normally

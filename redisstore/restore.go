@@ -9,7 +9,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
-	"github.com/redlatch/redlatch/internal/renewal"
+	"github.com/redlatch/redlatch/internal/restorable"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -32,7 +32,7 @@ func (s *Store) renewOrRestore(ctx context.Context, refs []driver.Ref) []driver.
 	if len(lost) == 0 || !s.restores() {
 		return outcomes
 	}
-	restored := s.tryRestore(ctx, refs, lost)
+	restored, _ := s.tryRestore(ctx, s.reserve.forRenewal, refs, lost) // after an error, the holds stay lost
 	if len(restored) == 0 {
 		return outcomes
 	}
@@ -49,7 +49,7 @@ func (s *Store) renewOrRestore(ctx context.Context, refs []driver.Ref) []driver.
 // leaveOrRestore is leave for a claim's owner. Only a holder can store a seal, so it restores a hold
 // that the server has lost in a restart. A job that ends during the restart would otherwise run again.
 func (s *Store) leaveOrRestore(ctx context.Context, name string, l protocol.LeaveRequest) (lease.Standing, error) {
-	ref := renewal.RefOf(ctx)
+	ref := restorable.Of(ctx)
 	if ref == nil || !l.Seal.Closed() || !s.restores() {
 		return s.leave(ctx, name, l)
 	}
@@ -62,7 +62,9 @@ func (s *Store) leaveOrRestore(ctx context.Context, name string, l protocol.Leav
 		return first, err
 	}
 	if vanished(first) && first.Holder == nil && !first.Seal.Closed() {
-		s.tryRestore(ctx, []driver.Ref{ref()}, []int{0})
+		if _, err := s.tryRestore(ctx, s.reserve.forRelease, []driver.Ref{ref()}, []int{0}); dialFailed(err) {
+			return lease.Standing{}, fault(s.explain(name, err))
+		}
 	}
 	second, err := s.leave(ctx, name, l)
 	if first.State != lease.Gone {
@@ -72,21 +74,25 @@ func (s *Store) leaveOrRestore(ctx context.Context, name string, l protocol.Leav
 	return second, err
 }
 
-// tryRestore is restore with a timeout. After an error, the holds stay lost.
-func (s *Store) tryRestore(ctx context.Context, refs []driver.Ref, lost []int) []int {
+// tryRestore is restore with a timeout. connect should select the pool that has just reached the server,
+// because go-redis's other pool can repeat its last dial error for a second.
+func (s *Store) tryRestore(
+	ctx context.Context, connect func(context.Context) (protocol.Conn, func()), refs []driver.Ref, lost []int,
+) ([]int, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.restarts.timeout)
 	defer cancel()
-	restored, _ := reconnecting(ctx, s, func() ([]int, error) { return s.restore(ctx, refs, lost) })
-	return restored
+	return reconnecting(ctx, s, func() ([]int, error) {
+		client, done := connect(ctx)
+		defer done()
+		return s.restore(ctx, client, refs, lost)
+	})
 }
 
 // deletedKeys matches the INFO of a server that has deleted keys, and so may have forgotten a ticket.
 var deletedKeys = regexp.MustCompile(`(?m)^(cmdstat_(flushall|flushdb|swapdb):calls=|evicted_keys:)[1-9]`)
 
 // restore tries to restore the refs with the indexes lost, and returns the indexes that succeeded.
-func (s *Store) restore(ctx context.Context, refs []driver.Ref, lost []int) (restored []int, err error) {
-	client, done := s.reserve.forRenewal(ctx)
-	defer done()
+func (s *Store) restore(ctx context.Context, client protocol.Conn, refs []driver.Ref, lost []int) (restored []int, err error) {
 	server, err := protocol.ServerOf(ctx, client, s.keys.lock(refs[0].Name))
 	if err != nil {
 		return nil, err

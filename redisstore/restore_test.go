@@ -5,7 +5,10 @@ package redisstore
 import (
 	"context"
 	"errors"
+	"net"
 	"strconv"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,7 +17,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
-	"github.com/redlatch/redlatch/internal/renewal"
+	"github.com/redlatch/redlatch/internal/restorable"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -77,10 +80,14 @@ func (c *restartScene) breakHold(by *Store, seal lease.Seal) {
 	}
 }
 
-// seal releases the hold with a record, as a Locker does.
+// trySeal releases the hold with a record, as a Locker does.
+func (c *restartScene) trySeal() (lease.Standing, error) {
+	ctx := restorable.With(c.Context(), func() driver.Ref { return c.ref })
+	return c.holder.Leave(ctx, "n", c.ref.Token.ID, 0, lease.Seal{For: long, Value: "done"})
+}
+
 func (c *restartScene) seal() lease.Standing {
-	ctx := renewal.WithRef(c.Context(), func() driver.Ref { return c.ref })
-	st, err := c.holder.Leave(ctx, "n", c.ref.Token.ID, 0, lease.Seal{For: long, Value: "done"})
+	st, err := c.trySeal()
 	if err != nil {
 		c.Fatal(err)
 	}
@@ -96,6 +103,32 @@ func TestSealRestoresItsLock(t *testing.T) {
 		}
 		if st := c.seal(); st.State != lease.Gone || st.Seal.Value != "done" {
 			c.Errorf("the repeated release returned %+v, want the record", st)
+		}
+	})
+}
+
+// go-redis repeats a pool's last dial error for up to a second after its server has returned.
+func TestSealIsRetriedIfItsRestoreCannotConnect(t *testing.T) {
+	t.Parallel()
+	inBothModes(t, "", func(c *restartScene) {
+		var refuses atomic.Bool
+		refuses.Store(true)
+		c.holder.client.(*redis.Client).AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, send func() error) error {
+			beginsRestore := len(cmds) == 2 && cmds[1].Name() == "time"
+			if !beginsRestore || !refuses.Load() {
+				return send()
+			}
+			err := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+			cmds[0].SetErr(err)
+			return err
+		}})
+		c.restart()
+		if st, err := c.trySeal(); !driver.Outage(err) {
+			c.Fatalf("the release returned %+v, %v, want an outage", st, err)
+		}
+		refuses.Store(false)
+		if st := c.seal(); st.State != lease.Held {
+			c.Errorf("the repeated release returned %+v, want the hold", st)
 		}
 	})
 }

@@ -41,6 +41,13 @@ func (s *Scheduler) Explain(e *Entry, st lease.Standing) lease.Loss {
 	return e.Holder.Explain(st, e.notice)
 }
 
+// Ref describes e and the lease that its store has acknowledged.
+func (s *Scheduler) Ref(e *Entry) driver.Ref {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return e.ref(e.keeper.TTL())
+}
+
 // MarkLost records that the store no longer has e, and notifies its Holder.
 func (s *Scheduler) MarkLost(e *Entry) {
 	s.mu.Lock()
