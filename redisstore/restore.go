@@ -62,8 +62,9 @@ func (s *Store) leaveOrRestore(ctx context.Context, name string, l protocol.Leav
 		return first, err
 	}
 	if vanished(first) && first.Holder == nil && !first.Seal.Closed() {
-		if _, err := s.tryRestore(ctx, s.reserve.forRelease, []driver.Ref{ref()}, []int{0}); dialFailed(err) {
-			return lease.Standing{}, fault(s.explain(name, err))
+		_, err := s.tryRestore(ctx, s.reserve.forRelease, []driver.Ref{ref()}, []int{0})
+		if err != nil && !refusesInfo(err) {
+			return lease.Standing{}, fault(s.explain(name, err)) // the caller retries
 		}
 	}
 	second, err := s.leave(ctx, name, l)
