@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"regexp"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -114,6 +115,37 @@ func TestScheduledJobOutlastsAnOutageAtItsStart(t *testing.T) {
 				job := newJob(t, store)
 				fail(c.outage)
 				_, err := job.Once(t.Context(), nightly, c.options, noWork)
+				wantErr(t, err, c.want)
+			})
+		})
+	}
+}
+
+func TestScheduledJobOutlastsAnOutageAtItsCheckForAPause(t *testing.T) {
+	const outage = 10 * time.Second
+	for title, c := range map[string]struct {
+		options once.Options
+		timeout time.Duration
+		want    error
+	}{
+		"within its wait":   {once.Options{Wait: true}, time.Hour, nil},
+		"beyond its wait":   {once.Options{Wait: true}, outage / 2, redlatch.ErrUnavailable},
+		"without a wait":    {once.Options{}, time.Hour, redlatch.ErrUnavailable},
+		"beyond a RetryFor": {once.Options{Wait: true, Lock: redlatch.Options{RetryFor: time.Second}}, time.Hour, redlatch.ErrUnavailable},
+	} {
+		t.Run(title, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store, fail := withOutages(memstore.New())
+				var begin sync.Once
+				job := newJob(t, hookstore.New(store, func(_ context.Context, call hookstore.Call) error {
+					if call.Method == "Join" && call.Name == "prod/nightly/report" { // the last lock before the check
+						defer begin.Do(func() { fail(outage) })
+					}
+					return call.Send()
+				}))
+				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+				defer cancel()
+				_, err := job.Once(ctx, nightly, c.options, noWork)
 				wantErr(t, err, c.want)
 			})
 		})

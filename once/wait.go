@@ -31,6 +31,16 @@ func (r *Run) newWaitLimit(ctx context.Context) waitLimit {
 
 func (w waitLimit) left() time.Duration { return max(w.total-elapsed.Now().Sub(w.began), 0) }
 
+// end returns when a limited wait ends. ctx is that of newWaitLimit.
+func (w waitLimit) end(ctx context.Context) time.Time {
+	deadline, hasDeadline := ctx.Deadline()
+	end := time.Now().Add(w.left())
+	if hasDeadline && (w.total == 0 || deadline.Before(end)) {
+		return deadline
+	}
+	return end
+}
+
 // remains reports whether the caller may still wait for another holder.
 func (w waitLimit) remains() bool { return w.waits && (w.total == 0 || w.left() > 0) }
 

@@ -1,16 +1,35 @@
 package jobrun
 
 import (
+	"context"
 	"errors"
 	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
-// retryDelay separates the attempts to store a result.
+// retryDelay separates the attempts of a step during an outage.
 const retryDelay = time.Second
+
+// retryWhileWaiting repeats the check for a pause while the period's wait and the lease last, so that a
+// brief outage does not skip a scheduled run.
+func (r *Run) retryWhileWaiting(ctx context.Context, held *redlatch.Held, check func() error) error {
+	err := check()
+	if err == nil || r.Period == nil {
+		return err
+	}
+	end := time.Now().Add(r.Period.RetryTime())
+	for isRetryable(err) && time.Until(end) > retryDelay {
+		if !elapsed.Pause(ctx, retryDelay) || !held.Valid() {
+			break
+		}
+		err = check()
+	}
+	return err
+}
 
 // StoresResult reports whether the release after an outcome keeps the job from running again.
 func (r *Run) StoresResult(outcome jobstate.Outcome) bool {
@@ -44,7 +63,7 @@ func (r *Run) storeResult(held *redlatch.Held, result Result) error {
 	}
 }
 
-// isRetryable reports whether a release that failed with err can still succeed.
+// isRetryable reports whether a step that failed with err can still succeed.
 func isRetryable(err error) bool {
 	return errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(err, redlatch.ErrLost) && !driver.Closed(err)
 }
