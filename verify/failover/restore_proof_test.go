@@ -15,7 +15,9 @@ import (
 	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
 	"github.com/redlatch/redlatch/redisstore"
+	"github.com/redlatch/redlatch/schedule"
 )
 
 // A restartSetup starts servers. It returns the one that has the lock x, and a function that opens
@@ -162,6 +164,30 @@ func TestSealDuringARestartWithoutDataIsStored(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The job ends before its process has noticed the restart. A scheduled job has two locks.
+func TestJobThatEndsJustAfterARestartIsRecorded(t *testing.T) {
+	quarterly := schedule.MustParse("0 0 1 */3 *", "UTC")
+	for name, window := range map[string]once.Window{"every": once.Every(time.Hour), "schedule": once.Scheduled(quarterly)} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server, open := restartSetups["defaults"](t)
+			run := func() error {
+				_, err := once.Do(t.Context(), lockerOn(t, open), "x", window, once.Options{}, func(context.Context, *redlatch.Held) (string, error) {
+					server.Restart()
+					return "", nil
+				})
+				return err
+			}
+			if err := run(); err != nil {
+				t.Fatal(err)
+			}
+			if err := run(); !errors.Is(err, once.ErrDone) {
+				t.Errorf("the second call returned %v, want ErrDone", err)
+			}
+		})
 	}
 }
 
