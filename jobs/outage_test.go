@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"regexp"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -16,6 +17,7 @@ import (
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/jobs"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/once"
 )
@@ -150,6 +152,32 @@ func TestScheduledJobOutlastsAnOutageAtItsCheckForAPause(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A store can lose the locks in that outage, and another host can then start the job.
+func TestJobDoesNotStartWithALockThatWasLostDuringItsCheckForAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, fail := withOutages(memstore.New())
+		var begin sync.Once
+		forgetful := &forgetfulStore{Store: hookstore.New(store, func(_ context.Context, call hookstore.Call) error {
+			if call.Method == "Join" && call.Name == "prod/nightly/report" {
+				defer begin.Do(func() { fail(2 * time.Second) })
+			}
+			return call.Send()
+		})}
+		_, err := newJob(t, forgetful).Once(t.Context(), nightly, once.Options{Wait: true}, func(context.Context, *redlatch.Held) (string, error) {
+			t.Error("the job has started")
+			return "", nil
+		})
+		wantErr(t, err, redlatch.ErrLost)
+	})
+}
+
+// A forgetfulStore finds no claim to renew.
+type forgetfulStore struct{ driver.Store }
+
+func (*forgetfulStore) Renew(_ context.Context, refs []driver.Ref) []driver.Outcome {
+	return slices.Repeat([]driver.Outcome{{Standing: lease.Standing{State: lease.Gone}}}, len(refs))
 }
 
 func TestTextOfAnErrorIsRecordedOnlyOnRequest(t *testing.T) {

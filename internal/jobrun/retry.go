@@ -14,6 +14,29 @@ import (
 // retryDelay separates the attempts of a step during an outage.
 const retryDelay = time.Second
 
+// repeatableCheck returns the check for a pause. When it is repeated after an outage, it also renews the
+// run's locks, because the store may have lost them and granted them to another run.
+func (r *Run) repeatableCheck(ctx context.Context, held *redlatch.Held) func() error {
+	hasFailed := false
+	return func() error {
+		err := r.CheckPause(ctx, held)
+		if err == nil && hasFailed {
+			err = r.renew(ctx, held)
+		}
+		hasFailed = err != nil
+		return err
+	}
+}
+
+func (r *Run) renew(ctx context.Context, held *redlatch.Held) error {
+	if window := r.windowHold(held); window != held {
+		if err := window.Renew(ctx, 0); err != nil {
+			return err
+		}
+	}
+	return held.Renew(ctx, 0)
+}
+
 // retryWhileWaiting repeats the check for a pause while the period's wait and the lease last, so that a
 // brief outage does not skip a scheduled run.
 func (r *Run) retryWhileWaiting(ctx context.Context, held *redlatch.Held, check func() error) error {
