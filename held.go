@@ -121,6 +121,7 @@ func (h *Held) DependOn(other *Held) (stop func()) {
 	if h.degraded == nil {
 		h.degraded = other.degraded
 	}
+	h.dependent = true
 	stopWatching := context.AfterFunc(other.Context(), func() {
 		loss := lease.Loss{Why: lease.Vanished, Reason: "the hold that it depends on has ended"}
 		if lost, ok := errors.AsType[*LostError](context.Cause(other.Context())); ok {

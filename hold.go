@@ -33,7 +33,8 @@ type hold struct {
 	slots, weight int32 // less than lease.Whole
 	shared        bool
 
-	waited bool // its acquisition found the lock held
+	waited    bool // its acquisition found the lock held
+	dependent bool // DependOn has been called
 
 	ctxMu        sync.Mutex
 	tentative    bool // LockAll may still discard it, so the Observer receives no events

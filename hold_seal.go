@@ -66,9 +66,11 @@ func (h *hold) releaseSeal() (seal sealRequest) {
 	return seal
 }
 
-// leaveValues returns the values for the context of a Leave.
+// leaveValues returns the values for the context of a Leave. A dependent hold is restorable too, because
+// a scheduled job is not recorded if the release of its key reports a loss.
 func (h *hold) leaveValues(seal sealRequest) context.Context {
-	if seal.until == 0 || !h.release.trusted {
+	decidesSeal := seal.until != 0 || h.dependent
+	if !decidesSeal || !h.release.trusted {
 		return h.caller
 	}
 	return restorable.With(h.caller, func() driver.Ref { return h.l.renewals.Ref(&h.entry) })

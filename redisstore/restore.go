@@ -50,7 +50,7 @@ func (s *Store) renewOrRestore(ctx context.Context, refs []driver.Ref) []driver.
 // that the server has lost in a restart. A job that ends during the restart would otherwise run again.
 func (s *Store) leaveOrRestore(ctx context.Context, name string, l protocol.LeaveRequest) (lease.Standing, error) {
 	ref := restorable.Of(ctx)
-	if ref == nil || !l.Seal.Closed() || !s.restores() {
+	if ref == nil || !s.restores() {
 		return s.leave(ctx, name, l)
 	}
 	withoutTombstone := l

@@ -1,4 +1,4 @@
-// Package restorable marks a Leave that stores the seal of a finished hold. A store that has lost the
+// Package restorable marks a Leave on which the seal of finished work depends. A store that has lost the
 // hold in a restart can then restore it first. A context carries the mark through wrappers of the store.
 package restorable
 
