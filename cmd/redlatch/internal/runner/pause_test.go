@@ -104,6 +104,31 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 	}
 }
 
+// The store responds again, so the job must not take the loss for an outage and run without the lock.
+func TestLockThatVanishesDuringPauseCheck(t *testing.T) {
+	for _, action := range []UnavailableAction{UnavailableFail, UnavailableRun, UnavailableWait} {
+		synctest.Test(t, func(t *testing.T) {
+			o, store := NewOptions(), memstore.New()
+			o.OnUnavailable = action
+			r := jobOn(t, recordOutage{Store: store, until: time.Now().Add(3 * time.Second)}, &o)
+			time.AfterFunc(time.Second, func() {
+				q, _ := store.Inspect(t.Context(), r.name)
+				if _, err := store.Leave(t.Context(), r.name, q.Holders()[0].ID, 0, lease.Seal{}); err != nil {
+					t.Error(err)
+				}
+			})
+			held, err := r.acquireUnlessPaused()
+			if action == UnavailableWait {
+				if err != nil || held.Renew(t.Context(), 0) != nil {
+					t.Errorf("error = %v, want a new hold", err)
+				}
+			} else if err == nil || diagnose.Explain(err).Kind != exit.KindLost {
+				t.Errorf("with %v, error = %v, want a loss", action, err)
+			}
+		})
+	}
+}
+
 // stalledLeases is like etcd while its leader stalls, and cannot tell how long a lease has left. A
 // record needs that time. For a lock, the store returns an estimate at the deadline.
 type stalledLeases struct{ driver.Store }
