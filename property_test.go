@@ -549,14 +549,14 @@ func (w *world) limits(c *call) (shortest, longest time.Duration) {
 	if w.faulty {
 		untilResponse = 24 * time.Hour
 	}
+	if _, joinsInBackground := w.store.(remote); joinsInBackground {
+		untilResponse += 2 * w.roundTrip // an abandoned join and its withdrawal come first
+	}
 	if c.o.MaxAttempts > 0 {
 		attempts := time.Duration(c.o.MaxAttempts-1) * c.o.AttemptWait
 		limit(attempts, untilResponse+attempts+lateness+w.roundTrip)
 	}
 	if c.try {
-		if _, joinsInBackground := w.store.(remote); joinsInBackground {
-			untilResponse += 2 * w.roundTrip // an abandoned join and its withdrawal come first
-		}
 		limit(0, untilResponse+withdrawalTime)
 	}
 	return shortest, longest
