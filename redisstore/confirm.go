@@ -43,7 +43,8 @@ func (s *Store) mayFailOver() bool {
 		return true
 	}
 	for _, one := range s.servers.Range {
-		if s.confirmsGrants(one.(*server)) {
+		m, _, _ := one.(*server).guard.survey.state()
+		if m.IsReplica || s.confirmsGrants(one.(*server)) { // a demoted master has just failed over
 			return true
 		}
 	}

@@ -114,14 +114,22 @@ func TestRenewalFollowsAClusterFailover(t *testing.T) {
 	replica := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(node *servertest.RedisServer) bool {
 		return node.Addr() == replicationOf(t, former).Working()[0]
 	})]
+	id := mustDo(t, former, "CLUSTER", "MYID").(string)
+	for _, node := range cluster.Nodes { // a master votes only for a node that it knows as a replica
+		eventually(t, "the node to know the replica", func() bool {
+			return len(mustDo(t, node, "CLUSTER", "REPLICAS", id).([]any)) == 1
+		})
+	}
 	expireSurvey(renewing)
 	mustRenew(t, renewing, held, lease.Held)
 	mustRenew(t, confirming, held, lease.Held)
 
 	mustDo(t, replica, "CLUSTER", "FAILOVER")
 	eventually(t, "the demotion", func() bool { return replicationOf(t, former).IsReplica })
+	eventually(t, "the new replica", func() bool { return len(replicationOf(t, replica).Working()) == 1 })
 	mustRenew(t, renewing, held, lease.Held)
-	if isHeld, _, err := confirming.Confirm(t.Context(), held); !isHeld || err != nil {
-		t.Errorf("Confirm = %t, %v, want true", isHeld, err)
+	expireSurvey(confirming) // so that it finds the former master without a replica
+	if isHeld, replicated, err := confirming.Confirm(t.Context(), held); !isHeld || err != nil {
+		t.Errorf("Confirm = %t, %t, %v, want true", isHeld, replicated, err)
 	}
 }
