@@ -152,14 +152,14 @@ func TestOnceResetPrintsJSON(t *testing.T) {
 	})
 }
 
-// The server restarts without the lock, so there is nothing to seal.
+// The server restarts without the lock, and the job does not restore it, so there is nothing to seal.
 func TestOnceCompletionNotRecorded(t *testing.T) {
 	t.Parallel()
 	for exit, how := range map[int]string{0: " completed", 3: " failed"} {
 		server := servertest.Redis(t, servertest.RedisConfig{})
 		end := filepath.Join(t.TempDir(), "end")
 		run := func() *proc {
-			return start(t, server.URL(), "once", "--per", "month", "--keep-failed", "--ttl", longTTL, "x", "--",
+			return start(t, server.URL()+"?restore=false", "once", "--per", "month", "--keep-failed", "--ttl", longTTL, "x", "--",
 				"sh", "-c", fmt.Sprintf("echo ran; until [ -e %s ]; do sleep 0.05; done; exit %d", end, exit))
 		}
 		p := run()
