@@ -57,13 +57,25 @@ func TestClusterFailoverIsNotAClosedClient(t *testing.T) {
 		}
 		keys[master] = key
 	}
+	var removedIDs []string
 	for master, key := range keys {
 		node, _ := nodes.Load(master.Addr())
 		removed = append(removed, node.(*redis.Client))
+		removedIDs = append(removedIDs, servertest.MustDo(t, master, "CLUSTER", "MYID").(string))
 		master.Kill()
 		cluster.Moved(key)
 		cluster.Settled()
 	}
+	// go-redis keeps the pool of a failed server for as long as the cluster lists that server.
+	for _, node := range cluster.Nodes {
+		if _, wasKilled := keys[node]; wasKilled {
+			continue
+		}
+		for _, id := range removedIDs {
+			servertest.MustDo(t, node, "CLUSTER", "FORGET", id)
+		}
+	}
+	client.ReloadState(ctx)
 	for _, node := range removed {
 		servertest.Eventually(t, limit, "the client to close a server's pool", func() bool {
 			return errors.Is(node.Ping(ctx).Err(), redis.ErrClosed)
