@@ -3,7 +3,7 @@ module github.com/redlatch/redlatch/etcdstore
 go 1.26.0
 
 require (
-	github.com/redlatch/redlatch v0.0.0-20270105205338-1f1a206c1a25
+	github.com/redlatch/redlatch v0.0.0-20270106071712-994c5222ea73
 	go.etcd.io/etcd/api/v3 v3.6.17
 	go.etcd.io/etcd/client/v3 v3.6.17
 	go.uber.org/zap v1.27.0
