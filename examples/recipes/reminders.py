@@ -40,7 +40,7 @@ async def lead(held: redlatch.Held) -> None:
 
 
 @contextlib.asynccontextmanager
-async def lifespan(app: FastAPI) -> AsyncGenerator[None, None]:
+async def lifespan(app: FastAPI) -> AsyncGenerator[None]:
     async with redlatch.lock("reminders/table"):  # the first start creates the job store's table
         scheduler.start(paused=True)
     campaign = asyncio.create_task(redlatch.elect_async("reminders/scheduler", lead))

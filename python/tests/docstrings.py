@@ -2,12 +2,12 @@
 
 import inspect
 import re
+import typing
 from typing import NamedTuple
 
 import redlatch
 import redlatch.redis_py
 import redlatch.testing
-from redlatch._holds import _options
 
 
 class Argument(NamedTuple):
@@ -73,8 +73,9 @@ def parameters(name: str) -> dict[str, inspect.Parameter]:
     found = {}
     for parameter in inspect.signature(PUBLIC[name]).parameters.values():
         is_variadic = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
-        if unpacked := re.fullmatch(r"Unpack\[(\w+)\]", str(parameter.annotation)):
-            for key, annotation in getattr(_options, unpacked[1]).__annotations__.items():
+        if typing.get_origin(parameter.annotation) is typing.Unpack:
+            [options] = typing.get_args(parameter.annotation)
+            for key, annotation in options.__annotations__.items():
                 found[key] = inspect.Parameter(
                     key, parameter.KEYWORD_ONLY, default=None, annotation=annotation
                 )

@@ -149,11 +149,11 @@ class ScriptedAgent:
 
         self._monkeypatch.setattr(module, name, select)
 
-    def _start_child(self, _: object) -> "_Child":
+    def _start_child(self, _: object) -> _Child:
         self.children.append(_Child(self))
         return self.children[-1]
 
-    def _socket_pair(self) -> tuple["_Socket", "_End"]:
+    def _socket_pair(self) -> tuple[_Socket, _End]:
         self.sockets.append(_Socket(self))
         return self.sockets[-1], _End(self.sockets[-1])
 
@@ -192,7 +192,7 @@ class _Child:
             raise BlockingIOError
         return [{"id": 0, **self._hello.fields}]
 
-    def share(self, end: "_End") -> Callable[[], None]:
+    def share(self, end: _End) -> Callable[[], None]:
         end.socket.child = self
         return lambda: None
 
@@ -229,7 +229,7 @@ class _Child:
 class _End(NamedTuple):
     """The agent's end of a connection."""
 
-    socket: "_Socket"
+    socket: _Socket
 
     def close(self) -> None:
         pass

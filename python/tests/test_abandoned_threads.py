@@ -1,7 +1,6 @@
 """A canceled task keeps its lock until its call in a thread returns."""
 
 import asyncio
-import sys
 import threading
 from contextlib import suppress
 from dataclasses import dataclass
@@ -75,8 +74,7 @@ def run(main, work):
     [
         asyncio.to_thread,
         in_wait_for,
-        # Before Python 3.11, gather drops the traceback of its task's cancellation.
-        *([in_gather] if sys.version_info >= (3, 11) else []),
+        in_gather,
         pytest.param(in_asgiref, marks=pytest.mark.unix),
         pytest.param(in_asgiref_shared_thread, marks=pytest.mark.unix),
         pytest.param(in_anyio, marks=pytest.mark.unix),

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import signal
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -117,8 +116,7 @@ def test_loss_cancels_the_block(cause: Callable[[redlatch.Held], None]) -> None:
                 await asyncio.Event().wait()
         assert notified == [held]
         await asyncio.sleep(0)
-        if sys.version_info >= (3, 11):
-            assert not any(task.cancelling() for task in asyncio.all_tasks())
+        assert not any(task.cancelling() for task in asyncio.all_tasks())
 
     asyncio.run(main())
 

@@ -49,10 +49,7 @@ def unavailable(name):
 
 
 def group(*errors):
-    """Return an error like an ExceptionGroup, which Python 3.10 lacks."""
-    combined = RuntimeError("group")
-    combined.exceptions = errors
-    return combined
+    return ExceptionGroup("group", errors)
 
 
 def test_every_term_can_do_without_automatic_renewal(agent):

@@ -64,12 +64,10 @@ def test_loop_inside_a_block_is_refused() -> None:
 
 
 async def in_task_group() -> None:
-    if sys.version_info < (3, 11):
-        return await asyncio.create_task(use_async())
     try:
         async with asyncio.TaskGroup() as group:
             group.create_task(use_async())
-    except Exception as errors:
+    except ExceptionGroup as errors:
         raise errors.exceptions[0] from None
 
 

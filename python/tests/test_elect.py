@@ -4,7 +4,6 @@ import asyncio
 import contextvars
 import itertools
 import os
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -160,9 +159,7 @@ def test_campaign_survives_the_agents_exit_during_a_guard(monkeypatch):
         try:
             held.guard("return 1")
         except redlatch.Unavailable as error:
-            if sys.version_info >= (3, 11):
-                raise ExceptionGroup("as a TaskGroup does", [error]) from None  # noqa: F821
-            raise
+            raise ExceptionGroup("as a TaskGroup does", [error]) from None
 
     redlatch.elect("x", lead)
     assert len(terms) == 2
@@ -398,53 +395,52 @@ def test_repeated_cancellation_spares_an_older_task(wrap, monkeypatch):
     asyncio.run(main())
 
 
-if sys.version_info >= (3, 11):
+def test_end_of_a_term_spares_an_older_task_in_the_same_context():
+    async def lead(held):
+        if not ready.is_set():
+            ready.set()
+            await asyncio.wait(older)
 
-    def test_end_of_a_term_spares_an_older_task_in_the_same_context():
-        async def lead(held):
-            if not ready.is_set():
-                ready.set()
-                await asyncio.wait(older)
+    async def main():
+        context = contextvars.copy_context()
+        older.append(asyncio.create_task(shutdown.wait(), context=context))
+        campaign = asyncio.create_task(redlatch.elect_async("x", lead), context=context)
+        await ready.wait()
+        command("resign", "x")
+        await campaign
+        shutdown.set()
+        assert await older[0]
 
-        async def main():
-            context = contextvars.copy_context()
-            older.append(asyncio.create_task(shutdown.wait(), context=context))
-            campaign = asyncio.create_task(redlatch.elect_async("x", lead), context=context)
-            await ready.wait()
-            command("resign", "x")
-            await campaign
-            shutdown.set()
-            assert await older[0]
+    ready, shutdown, older = asyncio.Event(), asyncio.Event(), []
+    asyncio.run(main())
 
-        ready, shutdown, older = asyncio.Event(), asyncio.Event(), []
-        asyncio.run(main())
 
-    def test_task_that_the_leader_has_canceled_finishes_its_cleanup(monkeypatch):
-        async def work():
-            try:
-                ready.set()
-                await asyncio.sleep(LONG)
-            except asyncio.CancelledError:
-                cleaning.set()
-                return await term_ended.wait()
+def test_task_that_the_leader_has_canceled_finishes_its_cleanup(monkeypatch):
+    async def work():
+        try:
+            ready.set()
+            await asyncio.sleep(LONG)
+        except asyncio.CancelledError:
+            cleaning.set()
+            return await term_ended.wait()
 
-        async def lead():
-            tasks.append(asyncio.create_task(work()))
-            try:
-                await asyncio.wait(tasks)
-            finally:
-                tasks[0].cancel()
-                await cleaning.wait()
+    async def lead():
+        tasks.append(asyncio.create_task(work()))
+        try:
+            await asyncio.wait(tasks)
+        finally:
+            tasks[0].cancel()
+            await cleaning.wait()
 
-        async def main():
-            await end_first_term(lead, ready)
-            term_ended.set()
-            assert await tasks[0]
+    async def main():
+        await end_first_term(lead, ready)
+        term_ended.set()
+        assert await tasks[0]
 
-        monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", LONG)
-        ready, cleaning, term_ended = (asyncio.Event() for _ in range(3))
-        tasks = []
-        asyncio.run(main())
+    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", LONG)
+    ready, cleaning, term_ended = (asyncio.Event() for _ in range(3))
+    tasks = []
+    asyncio.run(main())
 
 
 def test_leader_can_stop_its_own_tasks_first(monkeypatch):

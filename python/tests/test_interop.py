@@ -111,7 +111,7 @@ def test_python_sees_a_go_run(client, go, name):
 
 def test_python_sees_the_commands_daily_run(binary, client, name):
     # It is noon in this zone, so the day cannot end during the test.
-    zone = f"Etc/GMT{datetime.datetime.now(datetime.timezone.utc).hour - 12:+d}"
+    zone = f"Etc/GMT{datetime.datetime.now(datetime.UTC).hour - 12:+d}"
     output(binary, "once", "--per=day", f"--tz={zone}", name, "--", "true")
     with pytest.raises(redlatch.AlreadyDone), client.once(name, per="day", tz=zone):
         pass

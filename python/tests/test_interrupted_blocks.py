@@ -26,7 +26,7 @@ def test_lock_is_held_exactly_until_its_block_ends():
 
 @pytest.mark.proof
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("version", ["3.10", "3.11", "3.12", "3.13", "3.14", "3.14t", "3.15"])
+@pytest.mark.parametrize("version", ["3.14", "3.14t", "3.15"])
 def test_wrappers_on_each_python(version, monkeypatch, private_redis_url, tmp_path):
     def run(*args):
         assert subprocess.call(args, cwd=tmp_path) == 0

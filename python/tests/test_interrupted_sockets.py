@@ -67,8 +67,6 @@ def test_random_interrupts_leak_no_descriptor(start, restartable_redis, exceptio
             gc.collect()
             return len(os.listdir("/dev/fd")) - len(client._supervisor._current.pool.idle)
 
-        # Python 3.10 runs handlers at more points, where a mutex can lose track of a new hold.
-        kinds = ["lock", "mutex"] if sys.version_info >= (3, 11) else ["lock"]
         random.seed({seed})
         signal.signal(signal.SIGALRM, interrupt)
         client = redlatch.Client({restartable_redis.url!r})
@@ -77,7 +75,7 @@ def test_random_interrupts_leak_no_descriptor(start, restartable_redis, exceptio
             gc.freeze()
         for number in itertools.count(1):
             has_fired = False
-            create = getattr(client, random.choice(kinds))
+            create = getattr(client, random.choice(["lock", "mutex"]))
             with contextlib.suppress({exception}):
                 lock_until_interrupted(create, f"x{{number}}")
             gc.collect()

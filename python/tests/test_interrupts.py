@@ -161,26 +161,6 @@ def test_program_exits_quietly_while_a_lost_block_is_suspended(start):
     assert start(source, stderr=subprocess.STDOUT).finish() == []
 
 
-def test_python_without_ctypes_refuses_only_a_block_that_it_cannot_interrupt():
-    source = """if True:
-        import sys
-        sys.modules["_ctypes"] = None
-        import redlatch
-        with redlatch.lock("x", on_lost="warn"):
-            print("warn")
-        try:
-            with redlatch.lock("x"):
-                print("interrupt")
-        except redlatch.LockError as error:
-            print(error)
-    """
-    warning, default = subprocess.check_output(
-        [sys.executable, "-c", source], text=True
-    ).splitlines()
-    assert warning == "warn"
-    assert default == "interrupt" if sys.version_info >= (3, 12) else 'on_lost="kill"' in default
-
-
 def test_interrupt_stays_in_its_block():
     assert subprocess.call([sys.executable, PROGRAM]) == 0
 
@@ -188,7 +168,7 @@ def test_interrupt_stays_in_its_block():
 @pytest.mark.proof
 @pytest.mark.unix
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("version", ["3.10", "3.11", "3.12", "3.13", "3.14", "3.14t", "3.15"])
+@pytest.mark.parametrize("version", ["3.14", "3.14t", "3.15"])
 def test_interrupts_on_each_python(version, monkeypatch):
     python = subprocess.check_output([ROOT / ".ci/python", "path", version], text=True).strip()
     monkeypatch.setenv("PYTHONPATH", str(Path(redlatch.__file__).parents[1]))

@@ -5,7 +5,6 @@ import contextlib
 import contextvars
 import inspect
 import os
-import sys
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -151,14 +150,12 @@ def test_decorator_rejects_unknown_fields(template: str) -> None:
 
 
 def test_decorator_does_not_evaluate_annotations(start: Start) -> None:
-    # Since Python 3.14, an annotation needs no quotes to name a class that is not yet defined.
-    order = "Order" if sys.version_info >= (3, 14) else "'Order'"
-    child = start(f"""
+    child = start("""
         class Order:
             id = 7
 
-            @redlatch.lock("orders/{{other.id}}")
-            def merge(self, other: {order}):
+            @redlatch.lock("orders/{other.id}")
+            def merge(self, other: Order):
                 say(is_held("orders/7"))
 
         Order().merge(Order())

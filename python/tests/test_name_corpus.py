@@ -78,7 +78,7 @@ ACCEPTED: dict[str, object] = {
     "Fraction": fractions.Fraction(1, 7),
     "other number": NativeInteger(),
     "date": datetime.date(2026, 1, 1),
-    "datetime": datetime.datetime(2026, 1, 1, tzinfo=datetime.timezone.utc),
+    "datetime": datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC),
     "time": datetime.time(2, 30),
     "timedelta": datetime.timedelta(1),
     "UUID": uuid.UUID(int=1),

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -35,8 +34,7 @@ def test_swallowed_cancellations_are_repeated_and_cleanup_completes(
                     steps.append("cleaned up")
         assert steps == ["cleaned up"]
         await asyncio.sleep(0.1)  # no cancellation follows the block
-        if sys.version_info >= (3, 11):
-            assert not any(task.cancelling() for task in asyncio.all_tasks())
+        assert not any(task.cancelling() for task in asyncio.all_tasks())
 
     asyncio.run(main())
 
@@ -120,7 +118,6 @@ def test_block_that_awaits_a_custom_awaitable_is_stopped() -> None:
 def test_cancellation_that_ended_before_the_loss_does_not_hide_it() -> None:
     async def main() -> None:
         async with redlatch.lock("x", ttl=LONG) as held:
-            # Before Python 3.13, a TaskGroup does this when one of its tasks fails.
             asyncio.current_task().cancel()
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.Event().wait()
@@ -141,8 +138,7 @@ def test_loss_during_cleanup_keeps_the_cancellation() -> None:
                 lose(held)
                 await asyncio.Event().wait()
 
-    counts_cancellations = sys.version_info >= (3, 11)
-    with pytest.raises(asyncio.CancelledError if counts_cancellations else redlatch.LockLost):
+    with pytest.raises(asyncio.CancelledError):
         asyncio.run(main())
 
 
@@ -150,7 +146,6 @@ def test_loss_during_cleanup_keeps_the_cancellation() -> None:
 def test_busy_redis_client_is_stopped(redis_url: str, name: str) -> None:
     import redis.asyncio
 
-    # Before Python 3.12, the asyncio.wait_for in each command can drop a cancellation.
     async def main() -> None:
         async with redis.asyncio.Redis.from_url(redis_url, socket_timeout=LONG) as data:
             for attempt in range(3):
@@ -219,7 +214,7 @@ def test_close_is_not_a_loss_for_an_explicit_hold(start: Start) -> None:
         with redlatch.Client() as client:
             client.acquire("x", ttl=LONG, on_lost="kill")
             until(lambda: len(sys._current_frames()) > 1 and not redlatch._holds._watch._unwatched)
-        until(lambda: len(sys._current_frames()) == 1 and not redlatch._system._threads._starting)
+        until(lambda: len(sys._current_frames()) == 1)
     """)
     assert child.finish() == []
     assert_released("x")
@@ -234,20 +229,18 @@ def test_close_stops_a_running_block(start: Start) -> None:
     assert child.wait() == KILLED
 
 
-if sys.version_info >= (3, 11):
+def test_task_group_does_not_shelter_its_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", 0.1)
 
-    def test_task_group_does_not_shelter_its_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", 0.1)
-
-        async def work(held: redlatch.Held) -> None:
-            lose(held)
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.Event().wait()
+    async def work(held: redlatch.Held) -> None:
+        lose(held)
+        with contextlib.suppress(asyncio.CancelledError):
             await asyncio.Event().wait()
+        await asyncio.Event().wait()
 
-        async def main() -> None:
-            async with redlatch.lock("x", ttl=LONG) as held, asyncio.TaskGroup() as group:
-                group.create_task(work(held))
+    async def main() -> None:
+        async with redlatch.lock("x", ttl=LONG) as held, asyncio.TaskGroup() as group:
+            group.create_task(work(held))
 
-        with pytest.raises(redlatch.LockLost):
-            asyncio.run(main())
+    with pytest.raises(redlatch.LockLost):
+        asyncio.run(main())

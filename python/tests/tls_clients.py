@@ -152,7 +152,7 @@ async def observe(library, build, *arguments):
     try:
         client = without_retries(build(*arguments))
         await result(client.get("key"))
-    except (errors.ConnectionError, cluster_error):
+    except errors.ConnectionError, cluster_error:
         return None
     kinds = {"native": lock_natively}
     if library.__name__ == "redis":  # adopt rejects valkey-py

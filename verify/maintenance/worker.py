@@ -58,7 +58,7 @@ def keep_trying(stopped: threading.Event) -> None:
     while not stopped.wait(INTERVAL):
         try:
             next(calls)()
-        except (redlatch.LockHeld, redlatch.Unavailable):
+        except redlatch.LockHeld, redlatch.Unavailable:
             pass
         except redlatch.LockLost as error:
             report("losses", f"Python: {error}")

@@ -7,11 +7,11 @@ import os
 import re
 import shutil
 import sys
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
 import reference
-import tomllib
 from pymdownx.slugs import slugify
 
 TOOLS = Path(__file__).parent

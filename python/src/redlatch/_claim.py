@@ -36,6 +36,6 @@ class Claim(NamedTuple):
         names: list[str] = self.fields.get("names") or [self.name]
         return names
 
-    def with_name(self, name: str) -> "Claim":
+    def with_name(self, name: str) -> Claim:
         """Return a copy with another name. It is faster than _replace."""
         return Claim(self.op, name, *self[2:])

@@ -83,7 +83,7 @@ def expired_lock():
 
 @case
 def loop_with_a_test():
-    """Python 3.13 skips all handlers for a signal at the end of this loop."""
+    """Python 3.14 skips all handlers for a signal at the end of this loop."""
     cleaned_up, count = False, 0
     with raises_lost(), lock() as held:
         try:
@@ -179,7 +179,7 @@ def two_signals_in_the_tracer():
     block, steps = lock(), []
     with raises_lost(), block as held:
         held._hold.record_loss(redlatch.LockLost("lost"))
-        _tracing.watch(signal_twice, threading.get_ident(), [sys._getframe()], {work.__code__})
+        _tracing.watch(signal_twice, {sys._getframe().f_code, work.__code__})
         work()
     _tracing.unwatch(block._interrupter._at_safe_point)
     assert steps

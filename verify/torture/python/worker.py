@@ -43,7 +43,7 @@ Turn = Callable[[Random], Coroutine[Any, Any, None]]
 class Call:
     """One attempt to lock, and the resulting hold."""
 
-    def __init__(self, worker: "Worker", name: str | None = None) -> None:
+    def __init__(self, worker: Worker, name: str | None = None) -> None:
         """Prepare a call for a contended name, or for a new one if name is None."""
         self._worker, self._number = worker, next(worker.calls)
         self._is_probe = name is None
@@ -54,7 +54,7 @@ class Call:
         self.fence: int | None = None
         self.must_be_renewed = False
 
-    async def run(self, ttl: float, wait: float, work: Callable[["Call"], Awaitable[None]]) -> None:
+    async def run(self, ttl: float, wait: float, work: Callable[[Call], Awaitable[None]]) -> None:
         """Acquire the lock, do the work, release the lock, and record the outcome."""
         began, was_served = now(), self._worker.served
         self._record("want", began)
@@ -72,7 +72,7 @@ class Call:
         self._record("ended", now(), outcome)
 
     async def _outcome(
-        self, ttl: float, wait: float, work: Callable[["Call"], Awaitable[None]]
+        self, ttl: float, wait: float, work: Callable[[Call], Awaitable[None]]
     ) -> str:
         client = self._worker.client
         try:

@@ -1,7 +1,5 @@
 """Connections for asyncio. All tasks of an event loop share one socket."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from types import BuiltinFunctionType

@@ -1,7 +1,5 @@
 """Passwords that a function returns, such as tokens that expire."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -9,11 +9,8 @@ import os
 import sys
 import threading
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from .._system import _platform
-
-T = TypeVar("T")
 
 _POLL_INTERVAL = 0.005
 
@@ -25,7 +22,7 @@ class _Turn:
 _queues: dict[object, list[_Turn]] = {}
 
 
-async def call(cache: object, limit: int, blocking: bool, use: Callable[[], Awaitable[T]]) -> T:
+async def call[T](cache: object, limit: int, blocking: bool, use: Callable[[], Awaitable[T]]) -> T:
     """Call use as soon as fewer than limit earlier calls with this cache and limit remain."""
     key = id(cache), limit, None if blocking else _running_loop()
     queue = _queues.setdefault(key, [])

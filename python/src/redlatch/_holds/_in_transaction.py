@@ -1,7 +1,5 @@
 """Acquires a lock in a Django transaction, which keeps the lock if its holder writes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 

@@ -50,7 +50,7 @@ def _comes_from_outside(error: BaseException) -> bool:
     frames = [frame for frame, _ in _frames.traceback(error)]
     if any(_abandons_task(frame, error) for frame in frames):
         return True
-    return any(map(_is_interruption, frames, [*frames[1:], None]))
+    return any(map(_is_interruption, frames, [*frames[1:], None], strict=False))
 
 
 def _abandons_task(frame: FrameType, error: BaseException) -> bool:

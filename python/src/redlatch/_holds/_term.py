@@ -4,11 +4,7 @@ asyncio.wait does not pass a cancellation on to its tasks. A leader that waits f
 shutdown" would leave its work running beside the next leader.
 """
 
-from __future__ import annotations
-
 import asyncio
-import gc
-import sys
 from collections.abc import Iterable
 from contextlib import suppress
 from contextvars import Context, ContextVar
@@ -33,7 +29,7 @@ class Term(Lock):
         marker: _Marker = ContextVar("redlatch term")
         self._canceller = self._leader = _TermCanceller(marker, set())
         held = await self._enter(MultiplexedConnection, self._canceller)
-        self._token = marker.set(_context(self._leader._task))
+        self._token = marker.set(self._leader._task.get_context())
         return held
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
@@ -79,14 +75,14 @@ class _TermCanceller(_stop.Canceller):
             self._canceled_in_term.add(task)
             canceller = _LeftBehindCanceller(self._marker, self._canceled_in_term, task)
             task.add_done_callback(canceller.cancel_left_behind)
-            is_cleaning_up = hasattr(task, "cancelling") and task.cancelling()  # since Python 3.11
+            is_cleaning_up = task.cancelling() > 0
             if is_cleaning_up:
                 task.get_loop().call_later(_stop.CLEANUP_TIME, canceller._cancel)
             else:
                 canceller._cancel()
 
     def _began_in_term(self, task: asyncio.Task[Any]) -> bool:
-        context = _context(task)
+        context = task.get_context()
         # An older task can share the leader's context, but cannot have a copy with the marker.
         return self._marker in context and context[self._marker] is not context
 
@@ -101,11 +97,3 @@ class _LeftBehindCanceller(_TermCanceller):
                     awaited.add_done_callback(self._cancel)
                     return
         super()._cancel()
-
-
-def _context(task: asyncio.Task[Any]) -> Context:
-    if sys.version_info >= (3, 12):
-        return task.get_context()
-    # A task in C has no attribute for its context, but refers to it before any other.
-    candidates = getattr(task, "_context", None), *gc.get_referents(task)
-    return next((each for each in candidates if isinstance(each, Context)), Context())

@@ -3,8 +3,6 @@
 It examines the result's type first, because isinstance would evaluate a lazy object.
 """
 
-from __future__ import annotations
-
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 

@@ -52,7 +52,7 @@ class Selector:
         try:
             with closing(self._loop.sock_recv(self._socket, 0)) as operation:
                 read = operation.send(None)
-        except (StopIteration, OSError):  # it has already completed
+        except StopIteration, OSError:  # it has already completed
             read = self._loop.create_future()
             read.set_result(b"")
         return read

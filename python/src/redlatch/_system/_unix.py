@@ -39,7 +39,7 @@ block_signals: _ChangeMask = partial(_signal.pthread_sigmask, _signal.SIG_BLOCK)
 unblock_signals: _ChangeMask = partial(_signal.pthread_sigmask, _signal.SIG_UNBLOCK)
 set_signal_mask: _ChangeMask = partial(_signal.pthread_sigmask, _signal.SIG_SETMASK)
 
-_lifelines: dict["Child", tuple[int, object]] = {}  # a descriptor and its identity
+_lifelines: dict[Child, tuple[int, object]] = {}  # a descriptor and its identity
 
 
 def sleep(seconds: float) -> None:

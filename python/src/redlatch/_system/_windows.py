@@ -26,8 +26,7 @@ _KILLED = 137  # the exit code that the agent uses too, and that a shell reports
 _SLICE = 0.1  # Ctrl-C interrupts neither select nor a wait for a lock
 _CONNECT_TIMEOUT = 10.0
 
-# QueryPerformanceCounter includes sleep and hibernation. time.monotonic uses it only since
-# Python 3.13, and before that advances in steps of 16 ms.
+# This is QueryPerformanceCounter, which includes sleep and hibernation.
 now: Callable[[], float] = partial(time.perf_counter)
 
 

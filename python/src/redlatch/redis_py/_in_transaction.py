@@ -1,7 +1,5 @@
 """Keeps a converted lock until the Django transactions in which its holder wrote have ended."""
 
-from __future__ import annotations
-
 from .. import _deferral
 from .._agent._blocking import run
 from ._hold import Hold, SharedConnection
