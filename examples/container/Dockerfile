@@ -6,15 +6,15 @@
 # The first stage installs redlatch from the clone, so it needs no published release. It downloads
 # only Go modules and Python's build tools.
 
-FROM python:3.13-slim AS build
-COPY --from=golang:1.26 /usr/local/go /opt/go
+FROM python:3.15-slim AS build
+COPY --from=golang:1.27 /usr/local/go /opt/go
 ENV PATH=/opt/go/bin:$PATH
 COPY . /src/redlatch
 RUN python3 -m venv /opt/venv
 # Install your service's other requirements here too.
 RUN /opt/venv/bin/pip install --no-cache-dir /src/redlatch/python
 
-FROM python:3.13-slim
+FROM python:3.15-slim
 # Copy the whole environment, because the package needs the program bin/redlatch.
 COPY --from=build /opt/venv /opt/venv
 COPY examples/container /app
