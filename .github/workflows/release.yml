@@ -21,12 +21,12 @@ jobs:
         run: test "$GITHUB_REF_NAME" = "v$(cat cmd/redlatch/internal/buildinfo/version.txt)"
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.15"
+          python-version-file: .python-version
       - run: make dist
       - name: Attach the files to a draft release
         run: |
