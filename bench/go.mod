@@ -1,6 +1,6 @@
 module github.com/redlatch/redlatch/bench
 
-go 1.26.0
+go 1.27.0
 
 require (
 	cirello.io/pglock v1.16.1

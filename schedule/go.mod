@@ -1,5 +1,5 @@
 module github.com/redlatch/redlatch/schedule
 
-go 1.26.0
+go 1.27.0
 
 require github.com/netresearch/go-cron v0.19.0

@@ -1,7 +1,7 @@
 // The module's path is outside redlatch's, so that it cannot import internal packages.
 module example.com/kvstore
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/redis/go-redis/v9 v9.24.1
