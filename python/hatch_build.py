@@ -31,12 +31,12 @@ BUILDINFO = "github.com/redlatch/redlatch/cmd/redlatch/internal/buildinfo"
 VERSION_FILE = REPOSITORY / "cmd/redlatch/internal/buildinfo/version.txt"
 COMMIT_FILE = REPOSITORY / "COMMIT"  # only in a source distribution
 
-# The Linux binary is static, so it runs with any C library. Go 1.26 requires macOS 12.
+# The Linux binary is static, so it runs with any C library. Go 1.27 requires macOS 13.
 PLATFORM_TAGS = {
     "linux/amd64": "manylinux_2_17_x86_64.musllinux_1_1_x86_64",
     "linux/arm64": "manylinux_2_17_aarch64.musllinux_1_1_aarch64",
-    "darwin/amd64": "macosx_12_0_x86_64",
-    "darwin/arm64": "macosx_12_0_arm64",
+    "darwin/amd64": "macosx_13_0_x86_64",
+    "darwin/arm64": "macosx_13_0_arm64",
     "windows/amd64": "win_amd64",
 }
 

@@ -163,9 +163,9 @@ def build(directory, target, **variables):
 @pytest.mark.parametrize(
     ("platform", "version", "expected"),
     [
-        ("darwin/arm64", "1.2.3", "1.2.3-py3-none-macosx_12_0_arm64"),
+        ("darwin/arm64", "1.2.3", "1.2.3-py3-none-macosx_13_0_arm64"),
         ("windows/amd64", "1.2.3", "1.2.3-py3-none-win_amd64"),
-        ("darwin/amd64", "1.2.3-dev", "1.2.3.dev0-py3-none-macosx_12_0_x86_64"),
+        ("darwin/amd64", "1.2.3-dev", "1.2.3.dev0-py3-none-macosx_13_0_x86_64"),
         (
             "linux/arm64",
             "1.2.4-dev.20260102030405-012345678901",
