@@ -33,6 +33,8 @@ var badRequests = []struct {
 	{`{"id":99,"op":"acquire","name":"y","ttl_ms":1.5}`, 99, "ttl_ms"},
 	{`{"id":99,"op":"acquire","name":"y","ttl_ms":18446744074710}`, 99, "ttl_ms"}, // would overflow to 1 s
 	{`{"id":99,"op":"acquire","name":"y","wait_ms":-2}`, 99, "wait_ms"},
+	{`{"id":99,"op":"acquire","name":"y","names":[1]}`, 99, "names.0 has the wrong type"},
+	{`{"id":99,"op":"acquire","name":"y","labels":{"a.b":1}}`, 99, "labels.a.b has the wrong type"},
 	{`{"id":99,"op":"once","name":"y"}`, 99, "exactly one"},
 	{`{"id":99,"op":"once","name":"y","every_ms":0}`, 99, "greater than 0"},
 	{`{"id":99,"op":"once","name":"y","per":"day","attempts":21}`, 99, "attempts"},

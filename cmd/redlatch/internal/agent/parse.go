@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"reflect"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -138,11 +138,10 @@ func decodeError(err error) error {
 	case mismatch.Field == "":
 		return invalidf("a request must be a JSON object")
 	}
-	field := mismatch.Field[strings.LastIndexByte(mismatch.Field, '.')+1:]
 	if mismatch.Type == reflect.TypeFor[millis]() {
-		return invalidf("%s must be an integer from 0 to %d", field, maxDuration.Milliseconds())
+		return invalidf("%s must be an integer from 0 to %d", mismatch.Field, maxDuration.Milliseconds())
 	}
-	return invalidf("%s has the wrong type or is out of range", field)
+	return invalidf("%.100s has the wrong type or is out of range", mismatch.Field)
 }
 
 // hasLoneSurrogate reports whether text, which is valid JSON, escapes half of a surrogate pair.
@@ -182,13 +181,22 @@ type millis struct {
 	set bool
 }
 
-func (m *millis) UnmarshalJSON(text []byte) error {
+func (m *millis) UnmarshalJSONFrom(decoder *jsontext.Decoder) error {
+	text, err := decoder.ReadValue()
+	if err != nil {
+		return err
+	}
+	return m.parse(text, decoder.StackPointer().LastToken())
+}
+
+// parse sets m to the value of field. The decoder does not add the field to the error of a method.
+func (m *millis) parse(text jsontext.Value, field string) error {
 	if string(text) == "null" {
 		return nil
 	}
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	if err != nil || n < 0 || n > maxDuration.Milliseconds() {
-		return &json.UnmarshalTypeError{Type: reflect.TypeFor[millis]()} // the decoder adds the field
+		return &json.UnmarshalTypeError{Type: reflect.TypeFor[millis](), Field: field}
 	}
 	*m = millis{time.Duration(n) * time.Millisecond, true}
 	return nil
@@ -208,12 +216,16 @@ const Forever time.Duration = -1
 // timeout is like millis, but accepts -1 for Forever.
 type timeout struct{ millis }
 
-func (t *timeout) UnmarshalJSON(text []byte) error {
+func (t *timeout) UnmarshalJSONFrom(decoder *jsontext.Decoder) error {
+	text, err := decoder.ReadValue()
+	if err != nil {
+		return err
+	}
 	if string(text) == "-1" {
 		t.millis = millis{Forever, true}
 		return nil
 	}
-	return t.millis.UnmarshalJSON(text)
+	return t.parse(text, decoder.StackPointer().LastToken())
 }
 
 // valueOr returns an optional field's value, or fallback if it was omitted.
