@@ -14,6 +14,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/batch"
@@ -36,7 +37,7 @@ func TestThousandClaimsOnOneLock(t *testing.T) {
 			var read, arrived, failed atomic.Int64
 			s := hookedStore(t, startEtcd(t).Addrs(), func(_ context.Context, _, reply any, send func() error) error {
 				err := send()
-				read.Add(int64(reply.(interface{ Size() int }).Size()))
+				read.Add(int64(proto.Size(reply.(proto.Message))))
 				return err
 			})
 			locks := lockerFor(t, s, redlatch.Config{Observer: redlatch.Observer{Waiting: func(redlatch.Event) { arrived.Add(1) }}})

@@ -54,14 +54,14 @@ func TestWatchWakesTheFirstWaiter(t *testing.T) {
 	}{
 		"watch starts":    {event: func(w *scriptedWatcher) { w.responses <- clientv3.WatchResponse{Created: true} }, wakes: true},
 		"watch ends":      {event: func(w *scriptedWatcher) { w.cancel() }, wakes: true},
-		"seal is stored":  {event: func(w *scriptedWatcher) { w.send(mvccpb.PUT, k.seal()) }, wakes: true},
-		"seal is removed": {event: func(w *scriptedWatcher) { w.send(mvccpb.DELETE, k.seal()) }, wakes: true},
-		"blocker leaves":  {event: func(w *scriptedWatcher) { w.send(mvccpb.DELETE, k.claim(blocker)) }, wakes: true},
-		"blocker expires": {event: func(w *scriptedWatcher) { w.send(mvccpb.DELETE, k.alive(blocker)) }, wakes: true},
-		"another joins":   {event: func(w *scriptedWatcher) { w.send(mvccpb.PUT, k.claim(other)) }},
-		"another leaves":  {event: func(w *scriptedWatcher) { w.send(mvccpb.DELETE, k.claim(other)) }},
+		"seal is stored":  {event: func(w *scriptedWatcher) { w.send(mvccpb.Event_PUT, k.seal()) }, wakes: true},
+		"seal is removed": {event: func(w *scriptedWatcher) { w.send(mvccpb.Event_DELETE, k.seal()) }, wakes: true},
+		"blocker leaves":  {event: func(w *scriptedWatcher) { w.send(mvccpb.Event_DELETE, k.claim(blocker)) }, wakes: true},
+		"blocker expires": {event: func(w *scriptedWatcher) { w.send(mvccpb.Event_DELETE, k.alive(blocker)) }, wakes: true},
+		"another joins":   {event: func(w *scriptedWatcher) { w.send(mvccpb.Event_PUT, k.claim(other)) }},
+		"another leaves":  {event: func(w *scriptedWatcher) { w.send(mvccpb.Event_DELETE, k.claim(other)) }},
 		"another leaves during a read": {
-			event: func(w *scriptedWatcher) { w.send(mvccpb.DELETE, k.claim(other)) }, duringRead: true, wakes: true,
+			event: func(w *scriptedWatcher) { w.send(mvccpb.Event_DELETE, k.claim(other)) }, duringRead: true, wakes: true,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -94,8 +94,7 @@ func TestWatchEndsAfterItsLastWaiter(t *testing.T) {
 		s, watcher := newWatchingStore(t)
 		w := s.addWaiter(s.keyspace("n"), "a")
 		s.removeWaiter(w, "a")
-		time.Sleep(watchLinger)
-		synctest.Wait()
+		synctest.Sleep(watchLinger)
 		if n := len(s.watches); n != 0 {
 			t.Errorf("%d watches remain, want none", n)
 		}

@@ -7,4 +7,4 @@ require (
 	github.com/redlatch/redlatch v0.0.0-20270106071712-994c5222ea73
 )
 
-require golang.org/x/text v0.43.0 // indirect
+require golang.org/x/text v0.45.0 // indirect
