@@ -706,8 +706,7 @@ func mustLeaveAFewAtATime(t *testing.T, m *faultyStore, n, limit int64) {
 	m.leaves.Store(0)
 	m.set(func(m *faultyStore) { m.down, m.hung, m.late = false, false, latency })
 	for sent, start := int64(0), time.Now(); sent < n; {
-		time.Sleep(latency)
-		synctest.Wait()
+		synctest.Sleep(latency)
 		recent := m.leaves.Swap(0)
 		sent += recent
 		if recent > limit || time.Since(start) > time.Minute {

@@ -103,8 +103,7 @@ func TestRule1TrustCountsFromTheSendNotFromTheReply(t *testing.T) {
 		if until := held.Until(); until != before {
 			t.Errorf("trust grew by %v before the renewal was acknowledged", until.Sub(before))
 		}
-		time.Sleep(2 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Millisecond)
 		if until := held.Until().Sub(sent); until != trustOf(ttl) {
 			t.Errorf("trusted until %v after the renewal was sent, want %v", until, trustOf(ttl))
 		}
@@ -126,8 +125,7 @@ func TestRule1ASlowObserverDelaysNoLoss(t *testing.T) {
 			mustLock(t, l, "y", redlatch.Options{TTL: ttl, NoRenew: true}),
 		}
 		renewed := mustLock(t, l, "renewed", redlatch.Options{TTL: ttl})
-		time.Sleep(ttl)
-		synctest.Wait()
+		synctest.Sleep(ttl)
 		for _, held := range over {
 			select {
 			case <-held.Context().Done():

@@ -187,8 +187,7 @@ func TestLateRenewalIsReportedOnce(t *testing.T) {
 			}
 			failFor(trust * 3 / 4)
 			<-renewed
-			time.Sleep(2 * ttl)
-			synctest.Wait()
+			synctest.Sleep(2 * ttl)
 			if len(late) != 1 || late[0].Name != "x" || late[0].Fence != held.Fence() || late[0].Slack < o.StopMargin || late[0].Slack > o.StopMargin+trust/3 {
 				t.Errorf("%s: events after one late renewal: %+v", what, late)
 			}

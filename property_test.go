@@ -515,7 +515,7 @@ func (n *network) abandonedBetween(from, to time.Time) bool {
 
 // upTo returns a random duration from 0 to limit.
 func upTo(random *rand.Rand, limit time.Duration) time.Duration {
-	return time.Duration(random.Int64N(int64(limit) + 1))
+	return random.N(limit + 1)
 }
 
 // These are the times that the documentation promises.
@@ -810,8 +810,7 @@ func (w *world) checkNothingRemains() {
 		}
 		settled = redlatch.DefaultTTL/3 + lease.CallTimeout + longestDelay // a renewal can hang, and then the withdrawal
 	}
-	time.Sleep(settled)
-	synctest.Wait()
+	synctest.Sleep(settled)
 	for _, e := range must(w.store.Inspect(w.t.Context(), "x")).Claims {
 		if !slices.ContainsFunc(w.holds, func(c *call) bool { return c.abandons && e.HasFence(c.fence) }) {
 			w.t.Errorf("a claim of %s from %v ago remains", e.Owner.Name, time.Since(e.Joined))

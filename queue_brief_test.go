@@ -182,7 +182,7 @@ func (o overload) run(t *testing.T, store driver.Store) (served int64, counter *
 	end := time.Now().Add(overloadTime)
 	for i := range o.callers {
 		random := rand.New(rand.NewPCG(uint64(i), 0))
-		pause := func() { time.Sleep(time.Duration(random.Int64N(int64(50 * time.Millisecond)))) }
+		pause := func() { time.Sleep(random.N(50 * time.Millisecond)) }
 		callers.Go(func() {
 			for pause(); time.Now().Before(end); pause() {
 				if o.call(t, lockers[i%len(lockers)]) && time.Now().Before(end) {

@@ -203,5 +203,5 @@ func (f *Faulty) below(d time.Duration) time.Duration {
 	if d <= 0 {
 		return 0
 	}
-	return time.Duration(f.rand.Int64N(int64(d)))
+	return f.rand.N(d)
 }

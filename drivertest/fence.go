@@ -175,7 +175,7 @@ func renewalRaises(w *fixture) {
 func olderThanTheHolder(w *fixture) {
 	ps := []*process{w.process(), w.process()}
 	older := func(c *lease.Claim) {
-		c.Age, c.Room = time.Duration(w.rand.Int64N(int64(time.Hour))), w.rand.IntN(lease.RoomLimit+1)
+		c.Age, c.Room = w.rand.N(time.Hour), w.rand.IntN(lease.RoomLimit+1)
 	}
 	c := w.claim(older)
 	st := ps[0].holds(w.name(), c)

@@ -75,7 +75,7 @@ func (c *crowd) startWith(t *testing.T, open func() driver.Store) (stop func()) 
 			random := rand.New(rand.NewPCG(uint64(process), uint64(caller)))
 			maxPause := cmp.Or(c.maxPause, 20*time.Millisecond)
 			callers.Go(func() {
-				for elapsed.Pause(ctx, time.Duration(random.Int64N(int64(maxPause)))) {
+				for elapsed.Pause(ctx, random.N(maxPause)) {
 					callOnce(c.drawHold(random))
 				}
 			})

@@ -50,7 +50,7 @@ func TestCallersOfAFrequentlyForgottenKeyShareLoads(t *testing.T) {
 				}
 			})
 			for i := range 200 {
-				arrival := time.Duration(random.Int64N(int64(10 * time.Second)))
+				arrival := random.N(10 * time.Second)
 				work.Go(func() {
 					time.Sleep(arrival)
 					oldest, start := forgotten.Load(), time.Now()

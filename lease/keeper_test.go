@@ -193,7 +193,7 @@ func keepAndCheck(t *testing.T, seed uint64) {
 	}
 	terms := Terms{TTL: time.Duration(1+r.IntN(30)) * time.Second, NoRenew: r.IntN(5) == 0}
 	if r.IntN(3) == 0 {
-		terms.StopMargin = time.Duration(r.Int64N(int64(terms.TTL / 2)))
+		terms.StopMargin = r.N(terms.TTL / 2)
 	}
 	if r.IntN(3) == 0 {
 		terms.Drift = time.Duration(r.IntN(200)) * time.Millisecond
@@ -217,7 +217,7 @@ func keepAndCheck(t *testing.T, seed uint64) {
 	var released bool
 	failed, lastAcked := Never, now // the first failure since the last acknowledged call
 	for range 60 {
-		now = now.Add(time.Duration(r.Int64N(int64(terms.TTL / 4))))
+		now = now.Add(r.N(terms.TTL / 4))
 		overBefore := lost != nil || released
 		due := min(trust.Add(-terms.StopMargin), func() Instant {
 			if terms.MaxHold == 0 {

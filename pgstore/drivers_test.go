@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -180,8 +179,7 @@ func TestPingThatIgnoresItsTimeoutDoesNotPreventLaterPruning(t *testing.T) {
 		expired, cancel := context.WithTimeout(t.Context(), 0)
 		defer cancel()
 		s.pruneOnTimeout(expired)
-		time.Sleep(lease.SwitchTimeout)
-		synctest.Wait()
+		synctest.Sleep(lease.SwitchTimeout)
 		if s.pruner.running.Load() {
 			t.Error("the pruner still waits for the ping")
 		}

@@ -118,7 +118,7 @@ func testSimultaneousStarts(t *testing.T, seed uint64, trials int) {
 			errs := make([]error, hosts)
 			var work sync.WaitGroup
 			for i := range hosts {
-				host, delay := newHost(t, nodes, i%l.servers, l.distance), time.Duration(random.Int64N(int64(spread)))
+				host, delay := newHost(t, nodes, i%l.servers, l.distance), random.N(spread)
 				work.Go(func() {
 					time.Sleep(delay)
 					_, errs[i] = host.TryLock(t.Context(), fmt.Sprint("job", trial), redlatch.Options{NoRenew: true, TTL: time.Minute})

@@ -278,7 +278,7 @@ func (d *comparison) joinRequest(c *modelClaim) protocol.JoinRequest {
 		j.Room = d.rand.IntN(lease.RoomLimit + 1)
 	}
 	if ages := rand.New(rand.NewPCG(d.seed, uint64(d.model.Now))); ages.IntN(3) == 0 { // a separate source keeps existing seeds reproducible
-		j.Age = time.Duration(ages.Int64N(int64(time.Millisecond) << ages.IntN(16)))
+		j.Age = ages.N(time.Millisecond << ages.IntN(16))
 	}
 	if finals := rand.New(rand.NewPCG(uint64(d.model.Now), d.seed)); j.NoWait {
 		j.Final = finals.IntN(2) == 0

@@ -31,8 +31,7 @@ func TestReleaseIsRememberedOnlyWhileItMayBeRetried(t *testing.T) {
 
 				k, _ := s.beginRelease(key.name, key.id)
 				s.endRelease(key, k, c.err)
-				time.Sleep(c.after)
-				synctest.Wait()
+				synctest.Sleep(c.after)
 				if _, remembered := s.releasing.Load(key); remembered != c.want {
 					t.Errorf("remembered = %v, want %v", remembered, c.want)
 				}

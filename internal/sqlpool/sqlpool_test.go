@@ -146,8 +146,7 @@ func TestHungLoginIsInterrupted(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &server{loginTime: forever}
 			_ = borrow(t, newPool(t, s, limit), shortWait)
-			time.Sleep(want - shortWait)
-			synctest.Wait()
+			synctest.Sleep(want - shortWait)
 			if s.inFlight.Load() != 0 {
 				t.Errorf("with a limit of %d connections, the login continues after %v", limit, want)
 			}

@@ -36,12 +36,12 @@ func asMySQL(raw string) (scheme, rest string, ok bool) {
 func fromDSN(dsn string, allowDefault bool) (rest string, ok bool) {
 	const defaultHost = "127.0.0.1"
 	login, rest := "", dsn
-	if i := strings.LastIndex(dsn, "@"); i >= 0 {
-		user, password, hasPassword := strings.Cut(dsn[:i], ":")
+	if userinfo, afterLogin, hasLogin := strings.CutLast(dsn, "@"); hasLogin {
+		user, password, hasPassword := strings.Cut(userinfo, ":")
 		if strings.ContainsAny(user, "/(") { // the '@' is in the path or the query
 			return "", false
 		}
-		login, rest = escape(user), dsn[i+1:]
+		login, rest = escape(user), afterLogin
 		if hasPassword {
 			login += ":" + escape(password)
 		}

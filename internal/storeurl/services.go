@@ -61,11 +61,11 @@ func (u *URL) parts(rest string) (authority, path, query string, err error) {
 		}
 		path, query = rest[:i], rest[i+1:]
 	}
-	if i := strings.LastIndex(authority, "@"); i >= 0 {
-		if err := u.userinfo(authority[:i]); err != nil {
+	if userinfo, hosts, ok := strings.CutLast(authority, "@"); ok {
+		if err := u.userinfo(userinfo); err != nil {
 			return "", "", "", err
 		}
-		authority = authority[i+1:]
+		authority = hosts
 	}
 	return authority, path, query, nil
 }

@@ -156,8 +156,7 @@ func TestOnlyFirstWaiterPolls(t *testing.T) {
 		}
 		for i := range polls {
 			clear(polls)
-			time.Sleep(10*time.Second + time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(10*time.Second + time.Millisecond)
 			for j, n := range polls {
 				if polling := n >= 10; polling != (j == i) {
 					t.Errorf("waiter %d polled %d times while waiter %d was first", j, n, i)

@@ -133,7 +133,7 @@ func (l *lane) close() {
 func (l *lane) round(ctx context.Context) (margin time.Duration, faults []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*servertest.Patience)
 	defer cancel()
-	o := redlatch.Options{TTL: l.ttl + time.Duration(l.random.Int64N(int64(l.ttl)*2/3))}
+	o := redlatch.Options{TTL: l.ttl + l.random.N(l.ttl*2/3)}
 	held, err := client.Lock(ctx, l.cut.Locks, l.name, o)
 	if err != nil {
 		return 0, nil, err
@@ -188,7 +188,7 @@ type lockResult struct {
 // awaitCutTime returns at a random point in the lease, or just after the next renewal is sent.
 func (l *lane) awaitCutTime(ctx context.Context, held *redlatch.Held, ttl time.Duration) error {
 	if l.random.IntN(2) == 0 {
-		return client.Pause(ctx, time.Duration(l.random.Int64N(int64(ttl))))
+		return client.Pause(ctx, l.random.N(ttl))
 	}
 	before := l.relay.Requests()["EVALSHA"]
 	for l.relay.Requests()["EVALSHA"] == before && held.Valid() {

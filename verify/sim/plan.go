@@ -87,8 +87,8 @@ func newFaults(r *rand.Rand, p plan) []fault {
 	var all []fault
 	for range p.faults {
 		f := fault{
-			at: time.Duration(r.Int64N(int64(p.faultsEnd - 20*time.Second))), proc: r.IntN(p.processes), silent: r.IntN(2) == 0,
-			lasts: time.Duration(r.Int64N(int64([]time.Duration{time.Second, 6 * time.Second, 20 * time.Second}[r.IntN(3)]))),
+			at: r.N(p.faultsEnd - 20*time.Second), proc: r.IntN(p.processes), silent: r.IntN(2) == 0,
+			lasts: r.N([]time.Duration{time.Second, 6 * time.Second, 20 * time.Second}[r.IntN(3)]),
 		}
 		// Fences cannot survive both a backward clock step and a lost counter, so no run has both.
 		kinds := []string{"pause", "pause", "pause", "suspend", "cut", "cut", "subscription dies", "crash", "slow", "restart", "hang at a call", "hang at a renewal"}

@@ -177,7 +177,7 @@ func (w *world) between(least, most time.Duration) time.Duration {
 	if most <= least {
 		return least
 	}
-	return least + time.Duration(w.rand.Int64N(int64(most-least)))
+	return least + w.rand.N(most-least)
 }
 
 // calm ends the fault phase. The system must now recover.

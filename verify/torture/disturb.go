@@ -188,7 +188,7 @@ func (r *run) inject(ctx context.Context, n Nemesis, random *rand.Rand) error {
 		lasts := r.randomDuration(random, 0.2, 2.5)
 		if n.lasts != nil {
 			least, most := n.lasts(r.cfg.TTL)
-			lasts = least + time.Duration(random.Int64N(int64(most-least)))
+			lasts = least + random.N(most-least)
 		}
 		elapsed.Pause(ctx, lasts)
 	}

@@ -69,7 +69,7 @@ func margin(t *testing.T, ttl time.Duration, grace string, random *rand.Rand, fa
 	for {
 		p, treeScript := startTree(t, server.URL(), "--ttl", ttl.String(), "--grace", grace)
 		// Choose a random point between two renewals. This delay is not for synchronization.
-		<-time.After(time.Duration(random.Int64N(int64(ttl / 4))))
+		<-time.After(random.N(ttl / 4))
 		asked := time.Now()
 		left, err := leaseLeft(server)
 		if err != nil {

@@ -89,8 +89,8 @@ func shownAt(t *testing.T, columns int, store string, args ...string) string {
 	w := newWindow(t, columns)
 	executeTo(w.program, w.program, store, args...)
 	text := w.text()
-	if i := strings.LastIndex(text, "\r\x1b[K"); i >= 0 {
-		text = text[i+len("\r\x1b[K"):]
+	if _, afterErase, ok := strings.CutLast(text, "\r\x1b[K"); ok {
+		text = afterErase
 	}
 	return colorCode.ReplaceAllString(text, "")
 }

@@ -102,7 +102,7 @@ func Run(seed uint64) Result {
 	return w.Result
 }
 
-func (w *world) upTo(d time.Duration) time.Duration { return time.Duration(w.rand.Int64N(int64(d))) }
+func (w *world) upTo(d time.Duration) time.Duration { return w.rand.N(d) }
 func (w *world) chance(percent float64) bool        { return w.rand.Float64()*100 < percent }
 func (w *world) rate() float64                      { return 0.996 + 0.008*w.rand.Float64() }
 

@@ -50,8 +50,8 @@ func (f *missFinder) isRecorded(fullName string) bool {
 
 // withoutPeriod removes what may be the @PERIOD of a name.
 func withoutPeriod(name string) string {
-	if i := strings.LastIndex(name, "@"); i > 0 {
-		return name[:i]
+	if job, _, _ := strings.CutLast(name, "@"); job != "" {
+		return job
 	}
 	return name
 }
