@@ -226,7 +226,7 @@ func siblingErrors() []error {
 		&redlatch.Error{Op: "lock", Name: sibling, Err: &redlatch.HeldError{Name: sibling, Cause: context.DeadlineExceeded}},
 		&redlatch.SealedError{Name: sibling},
 		&redlatch.LostError{Name: sibling},
-		&once.DoneError{Name: sibling, Done: once.Done{Value: sibling}},
+		&once.DoneError{Name: sibling, Value: sibling},
 		&once.SpentError{Name: sibling},
 		&jobs.PausedError{Name: sibling},
 		&flight.LoadError{By: sibling},

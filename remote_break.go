@@ -134,7 +134,7 @@ func (l *Locker) breakSealed(ctx context.Context, name string, seal lease.Seal, 
 	if t, ok := parseTakeover(seal); ok {
 		victim, left = t.victim, max(t.victimEnds.Sub(now), 0)
 	}
-	b := Broken{Entry: lease.Entry{Claim: lease.Claim{ID: victim}}, Left: left}
+	b := Broken{ID: victim, Left: left}
 	if err := l.removeSeal(ctx, name, seal); err != nil {
 		return failedBreak(b, err)
 	}

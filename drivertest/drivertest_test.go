@@ -68,8 +68,8 @@ func runSuite(t *testing.T, seed uint64, file string, open func() driver.Store) 
 			work.Go(func() {
 				r := &recorder{ctx: ctx}
 				all(func() { s.run(newFixture(r, open, features, seed)) })
-				for i := len(r.cleanup) - 1; i >= 0; i-- {
-					all(r.cleanup[i])
+				for _, cleanup := range slices.Backward(r.cleanup) {
+					all(cleanup)
 				}
 				mu.Lock()
 				defer mu.Unlock()

@@ -35,7 +35,7 @@ func (all *memos) of(name string) *atomic.Pointer[memo] {
 func (all *memos) add(rec Record, sentAt lease.Instant, q *lease.Queue) {
 	if len(q.Claims) == 1 && q.Claims[0].Held() {
 		c := &q.Claims[0]
-		all.of(rec.Name).Store(&memo{reading: reading{Record: rec, sentAt: sentAt}, holder: c.ID, until: sentAt.Add(c.Expires.Sub(q.Now))})
+		all.of(rec.Name).Store(&memo{Record: rec, sentAt: sentAt, holder: c.ID, until: sentAt.Add(c.Expires.Sub(q.Now))})
 	}
 }
 

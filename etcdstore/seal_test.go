@@ -3,8 +3,6 @@ package etcdstore
 import (
 	"testing"
 	"time"
-
-	stored "github.com/redlatch/redlatch/internal/record"
 )
 
 func TestSealTimeLeft(t *testing.T) {
@@ -24,7 +22,7 @@ func TestSealTimeLeft(t *testing.T) {
 		"new leader, clock behind":     {restarted, time.Hour, 30 * s, 30 * s},
 		"new leader, broken holder":    {sealRecord{For: 60 * s, Term: 1, Broken: true}, -s, 30 * s, 30 * s},
 		"older release":                {sealRecord{}, -s, 30 * s, 0},
-		"older release, broken holder": {sealRecord{Seal: stored.Seal{By: []byte("ops"), Value: []byte("taken")}}, -s, 0, overdueSeal},
+		"older release, broken holder": {sealRecord{By: []byte("ops"), Value: []byte("taken")}, -s, 0, overdueSeal},
 	} {
 		now := time.Unix(1e9, 0)
 		tc.record.Until = now.Add(tc.byClock).UnixMicro()

@@ -32,7 +32,7 @@ func TestBlockers(t *testing.T) {
 func TestReleaseOfASlotDoesNotWakeADistantWaiter(t *testing.T) {
 	var entries []lease.Entry
 	for _, id := range []string{"a", "b", "c", "d", "e"} {
-		entries = append(entries, lease.Entry{Claim: lease.Claim{ID: id, Mode: lease.Permit, Slots: 2}})
+		entries = append(entries, lease.Entry{ID: id, Mode: lease.Permit, Slots: 2})
 	}
 	want := map[string]bool{"c": true, "d": true, "e": true}
 	if got := blockers(entries, map[string]int{"e": 1}); !maps.Equal(got, want) {

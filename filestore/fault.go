@@ -14,13 +14,11 @@ import (
 
 // fault classifies a file error and adds the full path, because os.Root reports only relative ones.
 func (d *directory) fault(dir, file string, err error) error {
-	var known *driver.Fault
-	if errors.As(err, &known) {
+	if _, ok := errors.AsType[*driver.Fault](err); ok {
 		return err
 	}
 	path := filepath.Join(d.dir, dir, file)
-	var inner *fs.PathError
-	if errors.As(err, &inner) {
+	if inner, ok := errors.AsType[*fs.PathError](err); ok {
 		err = &fs.PathError{Op: inner.Op, Path: path, Err: inner.Err}
 	} else {
 		err = fmt.Errorf("%s: %w", path, err)

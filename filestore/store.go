@@ -119,7 +119,7 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 	if o.Poll < 0 {
 		return nil, fmt.Errorf("Options.Poll %v is negative", o.Poll)
 	}
-	s := &Store{directory: directory{dir: full, o: o}, host: h, own: make(map[string]lease.Instant), waiting: waitlist.List{OneLooks: true}}
+	s := &Store{dir: full, o: o, host: h, own: make(map[string]lease.Instant), waiting: waitlist.List{OneLooks: true}}
 	s.current.Store(s)
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.closing, s.beginClose = context.WithCancel(s.ctx)

@@ -283,7 +283,7 @@ func TestValueIsReturnedAfterLockIsLost(t *testing.T) {
 // The load's error wraps the ErrDone of another key.
 func TestLoadErrorIsNotMistakenForACachedValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nested := fmt.Errorf("cannot import the rates: %w", &once.DoneError{Name: "rates", Done: once.Done{Value: "812 rows"}})
+		nested := fmt.Errorf("cannot import the rates: %w", &once.DoneError{Name: "rates", Value: "812 rows"})
 		got, err := group(t, memstore.New(), "a", flight.Options{}).Do(t.Context(), "x", time.Hour, func(context.Context) (string, error) {
 			return "", nested
 		})

@@ -120,7 +120,7 @@ func (c *unreliableCache) Get(ctx context.Context, key string) ([]byte, error) {
 
 func TestUnreliableLoadKeyDoesNotDefeatForget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cache := &unreliableCache{lossyCache: lossyCache{drop: "nothing"}}
+		cache := &unreliableCache{drop: "nothing"}
 		c := hosts(t, cache, flight.Options{})[0]
 		for edit := range int64(5) {
 			wantValue(t, c, edit, edit)

@@ -177,7 +177,7 @@ func TestJobDoesNotStartWithALockThatWasLostDuringItsCheckForAPause(t *testing.T
 type forgetfulStore struct{ driver.Store }
 
 func (*forgetfulStore) Renew(_ context.Context, refs []driver.Ref) []driver.Outcome {
-	return slices.Repeat([]driver.Outcome{{Standing: lease.Standing{State: lease.Gone}}}, len(refs))
+	return slices.Repeat([]driver.Outcome{{State: lease.Gone}}, len(refs))
 }
 
 func TestTextOfAnErrorIsRecordedOnlyOnRequest(t *testing.T) {

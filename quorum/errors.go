@@ -102,8 +102,7 @@ func temporary(err error) bool {
 }
 
 func kindOf(err error) driver.Kind {
-	var f *driver.Fault
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*driver.Fault](err); ok {
 		return f.Kind
 	}
 	return driver.Unavailable

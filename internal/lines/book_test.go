@@ -17,8 +17,8 @@ func newBook() *lines.Book {
 // waiting returns the response to a queued join.
 func waiting(ticket uint64, asked lease.Instant) lines.Answer {
 	return lines.Answer{
-		Standing: lease.Standing{State: lease.Waiting, Ticket: ticket, Ahead: 1, Asked: asked, Holder: &lease.Holder{ID: "h"}, Left: 30 * time.Second},
-		Told:     true,
+		State: lease.Waiting, Ticket: ticket, Ahead: 1, Asked: asked, Holder: &lease.Holder{ID: "h"}, Left: 30 * time.Second,
+		Told: true,
 	}
 }
 

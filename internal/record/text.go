@@ -112,9 +112,7 @@ func (r *Record) add(c claimText) error {
 		return fmt.Errorf("%w: claim %q: %w", ErrBroken, lease.Abridged(c.Token), err)
 	}
 	e := lease.Entry{
-		Claim: lease.Claim{
-			ID: token.ID, Mode: c.Mode, Slots: c.Slots, Need: c.Need, Owner: token.Owner, TTL: c.TTL, OnSeal: c.OnSeal,
-		},
+		ID: token.ID, Mode: c.Mode, Slots: c.Slots, Need: c.Need, Owner: token.Owner, TTL: c.TTL, OnSeal: c.OnSeal,
 		Ticket: token.Ticket, Room: c.Room, Joined: time.UnixMicro(c.Joined), Expires: time.UnixMicro(c.Expires),
 	}
 	if c.Granted != 0 {

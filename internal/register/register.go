@@ -141,7 +141,7 @@ func (r Register) readSlot(ctx context.Context, index int) (slot, error) {
 	if err != nil {
 		return slot{}, err
 	}
-	s := slot{Value: Value{Now: q.Now}, index: index, seal: q.Seal(), ticket: q.Last, locked: len(q.Claims) > 0, read: read}
+	s := slot{Now: q.Now, index: index, seal: q.Seal(), ticket: q.Last, locked: len(q.Claims) > 0, read: read}
 	if count(&read, s.seal) > 0 {
 		s.seal = newest(&read) // the quorum chooses by expiry
 	}

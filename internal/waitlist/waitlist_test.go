@@ -52,7 +52,7 @@ func TestTimedOutPollIsRetriedOnce(t *testing.T) {
 func TestWakeConditions(t *testing.T) {
 	known := waitlist.Dated(lease.Standing{State: lease.Waiting, Ticket: 7}, 0).Rev
 	waits := func(id string, ticket uint64) *lease.Queue {
-		return &lease.Queue{Claims: []lease.Entry{{Claim: lease.Claim{ID: id}, Ticket: ticket}}}
+		return &lease.Queue{Claims: []lease.Entry{{ID: id, Ticket: ticket}}}
 	}
 	for what, c := range map[string]struct {
 		wake  func(*waitlist.List)

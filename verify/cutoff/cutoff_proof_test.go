@@ -34,7 +34,7 @@ func (h optimisticStore) Renew(ctx context.Context, refs []driver.Ref) []driver.
 	outs := h.Store.Renew(ctx, refs)
 	for i, out := range outs {
 		if out.Err != nil {
-			outs[i] = driver.Outcome{Standing: lease.Standing{State: lease.Held, Lease: refs[i].TTL}}
+			outs[i] = driver.Outcome{State: lease.Held, Lease: refs[i].TTL}
 		}
 	}
 	return outs

@@ -331,7 +331,7 @@ func TestCommandsExist(t *testing.T) {
 				t.Errorf("%s: %s: %v", page, m[0], err)
 				continue
 			}
-			for _, word := range strings.Fields(m[2]) {
+			for word := range strings.FieldsSeq(m[2]) {
 				if word == "--" {
 					break // the remaining arguments belong to the child command
 				}

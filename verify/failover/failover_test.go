@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 // stall cannot affect the result.
 func TestStrictFailoverPreservesState(t *testing.T) {
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: time.Hour})
-	sc := &scenario{Options: Options{Strict: true, Log: t.Logf}, servers: servers}
+	sc := &scenario{Strict: true, Log: t.Logf, servers: servers}
 	var parties [2]party
 	for i := range parties {
 		p, err := sc.throughSentinels()

@@ -19,7 +19,7 @@ func TestStrictReleaseSurvivesFailover(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			servers := servertest.Sentinel(t, servertest.ReplicatedConfig{})
-			sc := &scenario{Options: Options{Strict: strict, Log: t.Logf}, servers: servers}
+			sc := &scenario{Strict: strict, Log: t.Logf, servers: servers}
 			p, err := sc.throughSentinels()
 			if err != nil {
 				t.Fatal(err)

@@ -29,7 +29,7 @@ type run struct {
 // newRun configures client a with o. Client b does not wait for replicas, because the last
 // surviving server has none.
 func newRun(t *testing.T, o redisstore.Options) *run {
-	r := &run{t: t, scenario: &scenario{Options: Options{Log: t.Logf}, servers: servertest.Sentinel(t, servertest.ReplicatedConfig{})}}
+	r := &run{t: t, scenario: &scenario{Log: t.Logf, servers: servertest.Sentinel(t, servertest.ReplicatedConfig{})}}
 	r.a = r.party(r.sentinels(), o)
 	r.b = r.party(r.sentinels(), none)
 	return r

@@ -85,7 +85,7 @@ func hasTest(m Mutant) error {
 	if err != nil {
 		return err
 	}
-	for _, run := range strings.Split(m.Run, "|") {
+	for run := range strings.SplitSeq(m.Run, "|") {
 		first, _, _ := strings.Cut(run, "/")
 		pattern, err := regexp.Compile(first)
 		if err != nil {

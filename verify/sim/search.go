@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -48,7 +49,7 @@ func Shrink(r Result) Result {
 		g = calm
 	}
 	for i := range r.Faults {
-		if without(g.Without, i) {
+		if slices.Contains(g.Without, i) {
 			continue
 		}
 		less := g
@@ -70,7 +71,7 @@ func (r Result) String() string {
 	fmt.Fprintf(&b, "seed %d: after %.6f s and %d steps: %s\n", r.Config.Seed, r.At.Seconds(), r.Steps, r.Failure)
 	fmt.Fprintf(&b, "reproduce: go run ./verify/sim/cmd/sim -seed %d -strict=%v -crowds=%v -calm=%v -without %q -trace 1000\n", r.Config.Seed, r.Config.Strict, r.Config.Crowds, r.Config.Calm, list(r.Config.Without))
 	for i, f := range r.Faults {
-		if !without(r.Config.Without, i) {
+		if !slices.Contains(r.Config.Without, i) {
 			fmt.Fprintf(&b, "fault %s\n", f)
 		}
 	}

@@ -14,6 +14,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 )
 
@@ -113,22 +114,13 @@ func newWorld(g Config) *world {
 		newForeignClient(w, i)
 	}
 	for i, f := range w.faults {
-		if !without(g.Without, i) {
+		if !slices.Contains(g.Without, i) {
 			w.at(int64(f.at), func() { f.inject(w) })
 		}
 	}
 	w.at(int64(w.plan.faultsEnd), w.calm)
 	w.at(int64(checkInterval), w.checker.checkLiveness)
 	return w
-}
-
-func without(out []int, i int) bool {
-	for _, o := range out {
-		if o == i {
-			return true
-		}
-	}
-	return false
 }
 
 func (w *world) run() {

@@ -58,8 +58,8 @@ func startPooledPostgres(_ context.Context, r *run) (topology, error) {
 	transaction := db.BouncerWith(t, settings+"pool_mode = transaction") + "&default_query_exec_mode=exec"
 	faults := append(postgresFailures(db), synchronousStandby(db))
 	return &pooledPostgres{
-		service: service{name: r.cfg.Topology, at: db.URL(), servers: end, faults: faults},
-		urls:    []string{db.URL(), session, transaction},
+		name: r.cfg.Topology, at: db.URL(), servers: end, faults: faults,
+		urls: []string{db.URL(), session, transaction},
 	}, nil
 }
 

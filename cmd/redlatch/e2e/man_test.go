@@ -34,7 +34,7 @@ func TestManPagesRender(t *testing.T) {
 		read := stripOverstrike(rendered(t, page))
 		for line := range strings.Lines(start(t, "", append(words, "--help")...).want(0).out.String()) {
 			if strings.HasPrefix(line, "  ") && !strings.HasPrefix(line, "      -") && !strings.HasPrefix(line, "  -") {
-				for _, word := range strings.Fields(line) {
+				for word := range strings.FieldsSeq(line) {
 					if !strings.Contains(read, word) {
 						t.Errorf("%s lacks %q of the help", page, word)
 					}

@@ -27,7 +27,7 @@ func TestSealThatEndsBetweenItsReadsDoesNotBlock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r := state.joined(JoinRequest{Claim: lease.Claim{ID: lease.NewID(), TTL: time.Minute}}); r.State != "held" {
+	if r := state.joined(JoinRequest{ID: lease.NewID(), TTL: time.Minute}); r.State != "held" {
 		t.Errorf("the join is %q, want held", r.State)
 	}
 }

@@ -66,7 +66,7 @@ it is free, use redlatch run -w.`,
 			return wait(a, name, many, timeout, sharing)
 		},
 	}
-	cmd.Flags().VarP(flags.Timeout{Duration: flags.Duration{Value: &timeout, Warnings: &warnings}}, "timeout", "w", "wait up to `DUR` (default forever)")
+	cmd.Flags().VarP(flags.Timeout{Value: &timeout, Warnings: &warnings}, "timeout", "w", "wait up to `DUR` (default forever)")
 	cmd.Flags().Bool("all", false, "wait for every lock of the namespace")
 	help.Group(cmd.Flags(), "Waiting", "timeout", "all")
 	sharing.AddFlags(cmd.Flags())

@@ -38,7 +38,7 @@ func (f *windowFields) period(s *session, job string) (p *period.Period, lock st
 	if f.hasZone() && f.Zone == "" {
 		f.Zone = s.Defaults(job).Expect.Zone
 	}
-	p = &period.Period{Run: once.Run{Asked: jobrun.Now()}}
+	p = &period.Period{Asked: jobrun.Now()}
 	p.Window, err = f.window()
 	if err == nil {
 		lock, err = p.LockName(job)

@@ -37,7 +37,7 @@ func nameAt(i int) string { return fmt.Sprintf("job/%05d", i) }
 
 func heldQueue(owner lease.Owner) lease.Queue {
 	now := time.Now()
-	return lease.Queue{Now: now, Claims: []lease.Entry{{Claim: lease.Claim{Owner: owner}, Granted: now.Add(-2 * time.Hour)}}}
+	return lease.Queue{Now: now, Claims: []lease.Entry{{Owner: owner, Granted: now.Add(-2 * time.Hour)}}}
 }
 
 func (s *slowSource) Names(ctx context.Context, _ string) iter.Seq2[string, error] {
@@ -66,7 +66,7 @@ func TestListContinuesWhileItProgresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 10_000
 		start, read := time.Now(), 0
-		got, err := List(t.Context(), &slowSource{n: n}, Options{Filter: Filter{OlderThan: time.Hour}, Progress: func(r, _ int) { read = r }})
+		got, err := List(t.Context(), &slowSource{n: n}, Options{OlderThan: time.Hour, Progress: func(r, _ int) { read = r }})
 		if err != nil || len(got.Locks) != n || read != n {
 			t.Errorf("got %d locks, progress %d, %v; want %d", len(got.Locks), read, err, n)
 		}

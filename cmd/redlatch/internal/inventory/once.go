@@ -40,7 +40,7 @@ func (l Lock) IsScheduled(name string) bool {
 // Periods returns the locks named name@PERIOD, which once uses instead of name itself. After
 // an error, they may be incomplete.
 func Periods(ctx context.Context, source Source, name string) ([]Lock, error) {
-	o := Options{Filter: Filter{Prefix: name + "@"}}
+	o := Options{Prefix: name + "@"}
 	found, err := List(ctx, source, o)
 	if errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(err, ErrStalled) {
 		found, err = List(ctx, source, o) // one timeout should not fail the command

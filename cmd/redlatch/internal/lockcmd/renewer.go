@@ -147,8 +147,7 @@ func renewUntilExit(a *app.App, request renewerRequest) error {
 	case <-ended:
 	case <-signals:
 	case <-held.Context().Done():
-		var lost *redlatch.LostError
-		if errors.As(context.Cause(held.Context()), &lost) {
+		if lost, ok := errors.AsType[*redlatch.LostError](context.Cause(held.Context())); ok {
 			a.Warnf("%s is no longer held for process %d: %s", lease.Printable(request.Name), request.PID, lost.Loss.String())
 		}
 		return nil // released by its user, most likely

@@ -11,7 +11,7 @@ import (
 
 func newLock(name string, q *lease.Queue) Lock {
 	l := Lock{Name: name, State: inventory.State(q)}
-	l.Scheduled = (&inventory.Status{Lock: inventory.Lock{Queue: *q}}).MayBeScheduled()
+	l.Scheduled = (&inventory.Status{Queue: *q}).MayBeScheduled()
 	for _, e := range q.Holders() {
 		holder := newClaim(e, q.Now)
 		l.Holders = append(l.Holders, holder)
