@@ -5,14 +5,20 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"golang.org/x/text/unicode/rangetable"
 )
 
 // MaxName is the longest name of a lock, in bytes.
 const MaxName = 200
 
+// unicode15 makes all releases accept the same names, whichever version of Unicode Go has. Caches
+// and flock hash a name that is invalid, so two releases could otherwise use different locks.
+var unicode15 = rangetable.Assigned("15.0.0")
+
 // CheckName returns an error if name is not a valid lock name. A name is 1 to MaxName bytes of
-// printable UTF-8 and is case-sensitive. "/" separates its segments, which must not be empty. It
-// must not begin or end with a space.
+// UTF-8 that is printable in Unicode 15.0, and is case-sensitive. "/" separates its segments, which
+// must not be empty. It must not begin or end with a space.
 func CheckName(name string) error {
 	switch {
 	case name == "":
@@ -23,7 +29,7 @@ func CheckName(name string) error {
 		return fmt.Errorf("the lock name %q is not valid UTF-8 at byte %d; encode it, for example in hex", name, invalidAt(name))
 	}
 	for i, r := range name {
-		if !unicode.IsPrint(r) {
+		if !isPrintable(r) {
 			return fmt.Errorf("the lock name %q has the unprintable character %U at byte %d; remove or encode it", name, r, i)
 		}
 	}
@@ -34,6 +40,10 @@ func CheckName(name string) error {
 		return fmt.Errorf("the lock name %q begins or ends with a space; trim it", name)
 	}
 	return nil
+}
+
+func isPrintable(r rune) bool {
+	return unicode.IsPrint(r) && (r <= unicode.MaxASCII || unicode.Is(unicode15, r))
 }
 
 func invalidAt(s string) int {

@@ -22,6 +22,10 @@ func TestNames(t *testing.T) {
 		{"a\nb", "U+000A at byte 1"},
 		{"a\u202eb", "U+202E"},
 		{"a\u00a0b", "U+00A0"},
+		{"\U0001FAE8", ""},        // Unicode 15.0
+		{"\U0002EBF0", "U+2EBF0"}, // Unicode 15.1
+		{"\U0001FAE9", "U+1FAE9"}, // Unicode 16.0
+		{"\U0001FAEA", "U+1FAEA"}, // Unicode 17.0
 		{"/a", "begins or ends"}, {"a/", "begins or ends"}, {"a//b", `"//"`}, {"/", "begins or ends"},
 		{" a", "space"}, {"a ", "space"}, {" ", "space"},
 	}

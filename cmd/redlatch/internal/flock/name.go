@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"unicode"
-
-	"golang.org/x/text/unicode/rangetable"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
@@ -16,7 +13,7 @@ import (
 )
 
 // Name returns the lock name for a file. It contains the path, or its hash if the path is not a
-// valid name in Unicode 15.
+// valid name.
 func Name(file string) (string, error) {
 	path, err := filepath.Abs(file)
 	if err != nil {
@@ -24,17 +21,11 @@ func Name(file string) (string, error) {
 	}
 	path = realPath(path) // a symbolic link and its target share one lock
 	name := "flock/" + strings.Trim(filepath.ToSlash(path), "/")
-	if lease.CheckName(name) != nil || strings.ContainsFunc(name, isUnassignedInUnicode15) {
+	if lease.CheckName(name) != nil {
 		sum := sha256.Sum256([]byte(path))
 		name = fmt.Sprintf("flock/%s", hex.EncodeToString(sum[:]))
 	}
 	return name, nil
-}
-
-// isUnassignedInUnicode15 keeps the name of a file the same in all releases. Each version of Unicode
-// makes more names valid, so two releases could otherwise use different locks for one file.
-func isUnassignedInUnicode15(r rune) bool {
-	return !unicode.Is(rangetable.Assigned("15.0.0"), r)
 }
 
 // realPath resolves symbolic links even if the file does not exist, because flock(1) may create it

@@ -134,10 +134,10 @@ are removed, as are the line ending and blank lines after a password. A password
 in --store is visible in ps: use REDLATCH_URL, password_file or password_env
 instead. Messages never contain passwords.`},
 
-	{"names", "rules for lock names", `A name is 1 to 200 bytes of printable UTF-8. It cannot begin or end with a space
-or a /, or contain //. Every store compares names byte by byte, so case matters.
-Names that contain ~redlatch/ are reserved for pauses, job history and the audit
-trail.
+	{"names", "rules for lock names", `A name is 1 to 200 bytes of UTF-8 that is printable in Unicode 15.0. It cannot
+begin or end with a space or a /, or contain //. Every store compares names byte
+by byte, so case matters. Names that contain ~redlatch/ are reserved for pauses,
+job history and the audit trail.
 
 Names are not hierarchical: a/b and a are independent locks. A / is useful for
 grouping, as in redlatch ls nightly/ and [locks."nightly/*"] in the
