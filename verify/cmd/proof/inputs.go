@@ -25,7 +25,7 @@ type inputs struct {
 
 var (
 	// common has the inputs of every part, apart from go.mod and go.sum files and this command.
-	common = []string{"go.work", "go.work.sum", "Makefile", ".ci/deps", ".gitattributes"}
+	common = []string{"go.work", "go.work.sum", "Makefile", ".ci/deps", ".python-version", ".gitattributes"}
 
 	wholeTree = inputs{files: []string{"..."}, checksVersions: true}
 	command   = inputs{built: []string{"cmd/redlatch"}}
