@@ -24,8 +24,8 @@ func TestWrongInput(t *testing.T) {
 	}{
 		{nil, "Usage:"},
 		{[]string{"version", "extra"}, `"extra"`},
-		{[]string{"ls", "--limit", "abc"}, `--limit: "abc" is not an integer`},
-		{[]string{"run", "--chronic=yes", "x", "--", "true"}, `--chronic: "yes" is neither true nor false`},
+		{[]string{"ls", "--limit", "abc"}, `--limit: must be an integer`},
+		{[]string{"run", "--chronic=yes", "x", "--", "true"}, `--chronic: must be true or false`},
 		{[]string{"run", "--slots", "99999999999", "x", "--", "true"}, `use a number from 1 to`},
 		{[]string{"run", "-w", "9999999w", "x", "--", "true"}, "the maximum is 292 years, or forever"},
 		{[]string{"run", "-w", "soon", "x", "--", "true"}, "1w or a number of seconds, or forever"},

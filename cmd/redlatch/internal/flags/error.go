@@ -3,7 +3,6 @@ package flags
 import (
 	"errors"
 	"fmt"
-	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,7 +17,7 @@ func Error(cmd *cobra.Command, err error) error {
 	f := exit.Usagef("%v", err)
 	f.Hint = cmd.CommandPath() + " --help lists the flags"
 	if wrong, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		f.Message = fmt.Sprintf("--%s: %v", wrong.GetFlag().Name, ValueError(wrong.GetFlag(), wrong.GetValue(), errors.Unwrap(wrong)))
+		f.Message = fmt.Sprintf("--%s: %v", wrong.GetFlag().Name, wrong.Unwrap())
 		return f
 	}
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
@@ -36,15 +35,4 @@ func Error(cmd *cobra.Command, err error) error {
 		f.Hint = "did you mean --" + near + "?"
 	}
 	return f
-}
-
-// ValueError replaces a strconv error with a readable message.
-func ValueError(flag *pflag.Flag, value string, err error) error {
-	switch {
-	case !errors.Is(err, strconv.ErrSyntax) && !errors.Is(err, strconv.ErrRange):
-		return err
-	case flag.Value.Type() == "bool":
-		return fmt.Errorf("%q is neither true nor false", value)
-	}
-	return fmt.Errorf("%q is not an integer", value)
 }
