@@ -155,7 +155,8 @@ def test_view_ships_once_across_a_redis_restart(
     settings["ENGINE"] = "django.db.backends.postgresql"
     recipes.append("project_settings.py", f"DATABASES['default'] = {settings!r}")
     recipes.append("project_settings.py", NO_INTERRUPTS)
-    monkeypatch.setenv("LOCKS_URL", restartable_redis.url)
+    # Otherwise the first request can restore its lock, and the second never reaches the database.
+    monkeypatch.setenv("LOCKS_URL", restartable_redis.url + "?restore=false")
     database = psycopg.connect(postgres_url, autocommit=True)
     with database, ThreadPoolExecutor(2) as pool, serving(SERVER) as port:
         with shop.blocked("processing-42"):
