@@ -14,7 +14,8 @@ from pathlib import Path
 
 from golang import REPOSITORY
 
-_SYSTEM = ["/bin", "/dev", "/etc", "/lib", "/lib64", "/sbin", "/usr", sys.base_prefix]
+_PYTHON = os.path.realpath(sys.base_prefix)  # a link's target would not be mounted
+_SYSTEM = ["/bin", "/dev", "/etc", "/lib", "/lib64", "/sbin", "/usr", _PYTHON]
 
 
 def in_container(*command):
@@ -38,7 +39,7 @@ class Stage:
     def __init__(self, root):
         self.root = root
         self.mounts = {path: path for path in _SYSTEM if os.path.exists(path)}
-        self.env = {"PATH": f"{sys.base_prefix}/bin:/usr/bin:/bin"}
+        self.env = {"PATH": f"{_PYTHON}/bin:/usr/bin:/bin"}
         self.user = None
         self.command = None
         for directory in "/proc", "/tmp":
