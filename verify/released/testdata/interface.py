@@ -1,12 +1,11 @@
 """Print the package's public names, with their members and parameters, one on each line."""
 
 import inspect
-import re
+import typing
 
 import redlatch
 import redlatch.redis_py
 import redlatch.testing
-from redlatch._holds import _options
 
 
 def describe(path, value):
@@ -31,8 +30,9 @@ def describe_parameters(path, function):
             print(f"{path}, parameter {position}")
         if parameter.kind in (parameter.KEYWORD_ONLY, parameter.POSITIONAL_OR_KEYWORD):
             print(f"{path}, parameter {parameter.name}")
-        if options := re.fullmatch(r"Unpack\[(\w+)\]", str(parameter.annotation)):
-            for name in getattr(_options, options[1]).__annotations__:
+        if typing.get_origin(parameter.annotation) is typing.Unpack:
+            [options] = typing.get_args(parameter.annotation)
+            for name in options.__annotations__:
                 print(f"{path}, parameter {name}")
 
 
