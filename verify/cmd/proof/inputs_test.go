@@ -178,6 +178,7 @@ func namedPaths(f *file) (paths []string) {
 		for _, match := range scriptInPython.FindAllStringSubmatch(f.text, -1) {
 			paths = append(paths, ".ci/"+match[1])
 		}
+	case f.path == ".ci/deps": // it calls .ci/python only to check that an interpreter exists
 	case path.Dir(f.path) == ".ci" && f.path != ".ci/run": // each stage runs only some lines of .ci/run
 		for _, match := range scriptInScript.FindAllStringSubmatch(f.text, -1) {
 			paths = append(paths, match[1])
