@@ -163,7 +163,7 @@ func (s site) testSearch(t *testing.T) {
 		{"keep_for", "python/cache/"},
 		{"exit code 75", "command/"},
 	}
-	buttons := map[int64]string{desktop: ".md-search__button", narrow: ".md-header__button[for=__search]"}
+	buttons := map[int64]string{desktop: ".md-search__button", narrow: ".md-header__button[data-md-component=search-toggle]"}
 	for width, button := range buttons {
 		for _, search := range searches {
 			t.Run(fmt.Sprint(search.query, " at ", width), func(t *testing.T) {
