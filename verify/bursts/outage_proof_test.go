@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/redlatch/redlatch"
 )
 
 const (
@@ -23,6 +25,9 @@ const (
 	// timeout for the first report, and those of a release and a history for the last return.
 	firstReportLimit = 15 * time.Second
 	lastReturnLimit  = 45 * time.Second
+
+	// A job that has run first retries its result for as long as its lease lasts.
+	lastJobReturnLimit = redlatch.DefaultTTL + lastReturnLimit
 )
 
 // An outageKind is a fault and its moment.
@@ -119,10 +124,14 @@ func startAndAwaitJobs(t *testing.T, l *load, calls int) {
 // checkOutage checks calls that began at the described time. It returns how long after the fault each
 // report of an outage came.
 func (a *audit) checkOutage(t *testing.T, began string, results []*result, faultTime time.Time) (reports []time.Duration) {
-	var lastReturn time.Duration
+	var lastReturn, lastJobReturn time.Duration
 	for _, r := range results {
 		after := r.returned.Sub(faultTime)
-		lastReturn = max(lastReturn, after)
+		if r.ran {
+			lastJobReturn = max(lastJobReturn, after)
+		} else {
+			lastReturn = max(lastReturn, after)
+		}
 		switch {
 		case r.ran, after < 0:
 		case r.Verdict == outage:
@@ -135,9 +144,12 @@ func (a *audit) checkOutage(t *testing.T, began string, results []*result, fault
 	if len(reports) > 0 {
 		reported = fmt.Sprintf("%d reported the outage after %.1f to %.1f s", len(reports), slices.Min(reports).Seconds(), slices.Max(reports).Seconds())
 	}
-	t.Logf("%d calls began %s: %d ran, and %s; the last returned after %.1f s", len(results), began, count(results, ran), reported, lastReturn.Seconds())
+	t.Logf("%d calls began %s: %d ran and returned within %.1f s, and %s", len(results), began, count(results, ran), lastJobReturn.Seconds(), reported)
 	if lastReturn > lastReturnLimit {
-		t.Errorf("the last call that began %s took longer than %v", began, lastReturnLimit)
+		t.Errorf("a call that began %s and did not run took longer than %v", began, lastReturnLimit)
+	}
+	if lastJobReturn > lastJobReturnLimit {
+		t.Errorf("a job that began %s took longer than %v", began, lastJobReturnLimit)
 	}
 	return reports
 }
