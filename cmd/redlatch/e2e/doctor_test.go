@@ -574,6 +574,20 @@ func TestDoctorOfSentinel(t *testing.T) {
 	start(t, strings.TrimSuffix(store, servertest.Service)+"other", "doctor").want(codeUnavailable)
 }
 
+// After a failover, the dead master remains in the cluster without slots.
+func TestDoctorOmitsAMasterWithoutSlots(t *testing.T) {
+	t.Parallel()
+	c := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute})
+	owner, empty := c.Nodes[0], c.AddMaster(t)
+	found := examine(t, "redis+cluster://"+owner.Addr())
+	if got := found["connect of "+owner.Addr()]; got.result != "ok" {
+		t.Errorf("the owner of the slots: got %+v, want ok; all findings: %v", got, found)
+	}
+	if got, ok := found["connect of "+empty.Addr()]; ok {
+		t.Errorf("the master without slots was checked: %+v", got)
+	}
+}
+
 func TestDoctorOfACluster(t *testing.T) {
 	t.Parallel()
 	c := servertest.Cluster(t, servertest.ClusterConfig{NodeTimeout: failoverTimeout})
