@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -239,6 +240,42 @@ func TestHandoffWaitsForAReplica(t *testing.T) {
 	leave(t, s, "x", held.Token.ID)
 	if got, err := s.Wait(t.Context(), "x", waiter.ID, st.Rev); !isUnconfirmed(err) {
 		t.Errorf("Wait = %v, %v; want no confirmation", got.State, err)
+	}
+}
+
+func TestHandoffWaitsForAReplicaThatIsNewerThanTheClaim(t *testing.T) {
+	t.Parallel()
+	master := serveMaster(t)
+	s := newStore(t, master.Addr(), Options{})
+	held, waiter := acquire(t, s, "x"), claim(long)
+	st := join(t, s, "x", waiter, lease.Waiting)
+	_, _, expires := s.serverOf(nil).guard.survey.state()
+	replica := startReplica(t, master)
+	awaitWorking(t, master, 1)
+	eventually(t, "the end of the survey", func() bool { return elapsed.Now() > expires })
+	replica.Stop()
+	leave(t, s, "x", held.Token.ID)
+	if got, err := s.Wait(t.Context(), "x", waiter.ID, st.Rev); !isUnconfirmed(err) {
+		t.Errorf("Wait = %v, %v; want no confirmation", got.State, err)
+	}
+}
+
+// After a failover, the subscription can still be on the old master, although the new one has no replica.
+func TestHandoffThroughSentinelsIsAlwaysConfirmed(t *testing.T) {
+	t.Parallel()
+	r := watchedBySentinels(t, 1, 1)
+	r.Nodes[1].Kill()
+	awaitWorking(t, r.Nodes[0], 0)
+	s := throughSentinels(t, r, 1)
+	held, waiter := acquire(t, s, "x"), claim(long)
+	st := join(t, s, "x", waiter, lease.Waiting)
+	leave(t, s, "x", held.Token.ID)
+	got, err := s.Wait(t.Context(), "x", waiter.ID, st.Rev)
+	if err != nil || got.State != lease.Held {
+		t.Fatalf("Wait = %v, %v; want the lock", got.State, err)
+	}
+	if got.Asked == st.Asked {
+		t.Error("the lock was granted without a new request")
 	}
 }
 

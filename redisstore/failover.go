@@ -81,6 +81,19 @@ func (s *Store) confirmsGrants(server *server) bool {
 	return s.replicas != nil || (s.waitsByDefault() && mayFailOver && !waitDenied)
 }
 
+// confirmsHandoffs reports whether a waiter must confirm each grant of which it is notified. Otherwise it
+// must do so from the given time, at which the server may have gained a replica. That time is 0 if
+// replicas do not matter.
+func (s *Store) confirmsHandoffs(server *server) (always bool, from lease.Instant) {
+	_, waitDenied := server.guard.latest()
+	if !s.waitsByDefault() || waitDenied {
+		return s.replicas != nil, 0
+	}
+	_, _, expires := server.guard.survey.state()
+	// With Sentinel, a replaced master can send the notification.
+	return s.kind.Sentinel || s.confirmsGrants(server), expires
+}
+
 // A guardedWrite is one pipeline of writes under the default rule.
 type guardedWrite struct {
 	store  *Store

@@ -65,6 +65,11 @@ func TestAmbiguousGrantIsConfirmed(t *testing.T) {
 			a.Unsure = true
 			b.Learn(k, claim("a"), a, 3*second)
 		}},
+		"after the server may have changed": {2, func(b *lines.Book, k *lines.Claim) {
+			a := waiting(2, 3*second)
+			a.UnsureFrom = 4 * second
+			b.Learn(k, claim("a"), a, 3*second)
+		}},
 		"response from another server": {2, func(b *lines.Book, k *lines.Claim) {
 			a := waiting(2, 3*second)
 			a.Told = false
