@@ -139,7 +139,8 @@ func (s *Store) prepareWrite(ctx context.Context, client protocol.Conn, key stri
 	}
 	o, waitDenied := w.guard.latest()
 	w.protected = s.waitsByDefault() && !waitDenied
-	inDoubt := o.objection != nil || o.provisional || (s.kind.Sentinel && o.askedAt < max(m.seenAt, m.leftAt))
+	// A failover client can keep a connection to a replaced master, so each write must identify its server.
+	inDoubt := o.objection != nil || o.provisional || s.kind.Sentinel
 	if watches := w.protected && (len(m.Replicas) > 0 || inDoubt); !watches && !w.surveys {
 		return nil, nil
 	}

@@ -25,6 +25,9 @@ const (
 
 	// maxPingAge is the age of the last reply from a server that a Sentinel can reach. It pings every second.
 	maxPingAge = 2500 * time.Millisecond
+
+	// maxHelloAge is the age of the last announcement from a Sentinel that is in touch. It sends one every 2 s.
+	maxHelloAge = 3 * time.Second
 )
 
 var errSentinelsCutOff = &unconfirmedError{"no replica has it, and the Sentinels that respond are cut off from the master or the other Sentinels; " +
@@ -37,8 +40,11 @@ type sentinelReport struct {
 	sentinels int               // including this one
 	isolated  bool              // most Sentinels are out of its reach, so it may have missed a failover
 
+	// replicasFailed means that the Sentinel knows a replica, and that all of them have failed.
+	replicasFailed bool
+
 	// informed means that no failover can be under way without this Sentinel. Either it knows no replica,
-	// or it reaches the master and is not isolated.
+	// or it reaches the master and is in touch with half of the Sentinels.
 	informed bool
 }
 
@@ -61,13 +67,28 @@ func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service 
 		master = replicas[i]
 	}
 	r := sentinelReport{master: master, sentinels: len(others) + 1}
-	unreachable := len(slices.DeleteFunc(others, isReachable))
+	unreachable := len(slices.DeleteFunc(slices.Clone(others), isReachable))
+	outOfTouch := len(slices.DeleteFunc(others, isInTouch))
 	r.isolated = 2*unreachable > r.sentinels
-	r.informed = len(replicas) == 0 || (isReachable(master) && !r.isolated)
+	r.informed = len(replicas) == 0 || (isReachable(master) && 2*outOfTouch <= r.sentinels)
+	r.replicasFailed = len(replicas) > 0 && !slices.ContainsFunc(replicas, mayWork)
 	r.replicas = countReplicas(slices.DeleteFunc(replicas, func(r map[string]string) bool {
 		return hasFlag(r, "promoted") || hasFlag(r, "s_down") || r["master-link-status"] != "ok"
 	}))
 	return r
+}
+
+// mayWork reports whether a Sentinel has no evidence that a replica has failed. The master-link-status
+// is no evidence: it can stay "err" for 10 s after a former master has become a replica.
+func mayWork(replica map[string]string) bool {
+	linkIsDown := milliseconds(replica["master-link-down-time"]) != 0 // Sentinel then checks it every second
+	return !hasFlag(replica, "s_down") && !linkIsDown
+}
+
+// isInTouch reports whether a Sentinel reaches another one, and knows which master that one names. After
+// a partition, a reply to a ping can precede the announcement of a failover.
+func isInTouch(sentinel map[string]string) bool {
+	return isReachable(sentinel) && milliseconds(sentinel["last-hello-message"]) <= maxHelloAge
 }
 
 func hasFlag(server map[string]string, flag string) bool {
@@ -87,10 +108,14 @@ func milliseconds(text string) time.Duration {
 }
 
 // names reports whether m is the Sentinel's master. After a restart, it lists the old run_id until its
-// next INFO.
-func (r sentinelReport) names(m masterState) bool {
+// next INFO. That cannot be told from the run_id of another server, so it counts only if all reports
+// have the same address.
+func (r sentinelReport) names(m masterState, all []sentinelReport) bool {
+	disputed := slices.ContainsFunc(all, func(other sentinelReport) bool {
+		return other.master["ip"] != r.master["ip"] || other.master["port"] != r.master["port"]
+	})
 	predatesRun := milliseconds(r.master["info-refresh"]) > elapsed.Now().Sub(m.started)
-	return r.master["runid"] == m.run || (predatesRun && !hasFlag(r.master, "promoted"))
+	return r.master["runid"] == m.run || (predatesRun && !disputed && !hasFlag(r.master, "promoted"))
 }
 
 // askSentinels returns the opinion of Options.Sentinels on a master. Without their responses, it pauses
@@ -104,11 +129,11 @@ func (s *Store) askSentinels(ctx context.Context, m masterState, acknowledged bo
 	replicasFailed := false
 	for _, r := range reports {
 		switch {
-		case !r.names(m) && !r.isolated:
+		case !r.names(m, reports) && !r.isolated:
 			dissents++
-		case r.names(m) && (r.informed || acknowledged):
+		case r.names(m, reports) && (r.informed || acknowledged):
 			approvals, sentinels, replicas = approvals+1, max(sentinels, r.sentinels), max(replicas, r.replicas)
-			replicasFailed = replicasFailed || (m.isSilent(acknowledged) && r.replicas == 0)
+			replicasFailed = replicasFailed || (m.isSilent(acknowledged) && r.replicasFailed)
 		}
 	}
 	switch {

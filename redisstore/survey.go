@@ -87,7 +87,10 @@ func (v *survey) record(info string, err error, whole bool) (masterState, error)
 	defer v.mu.Unlock()
 
 	replication := protocol.ParseReplication(info)
+	isReplaced := replication.ID != "" && replication.ID == v.master.FormerID
 	switch {
+	case isReplaced: // a connection to the former master has survived the promotion of its replica
+		v.master, v.expires = masterState{seenAt: now, leftAt: now}, now
 	case replication.ID != v.master.ID:
 		v.master, v.expires = masterState{seenAt: now}, now
 	case replication.Online() < v.master.Online():

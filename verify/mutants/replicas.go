@@ -23,7 +23,7 @@ var replicaMutants = []Mutant{
 	{
 		Name: "a silent replica is excused before Sentinel reports its failure",
 		File: "redisstore/sentinels.go", Func: "Store.askSentinels",
-		Old: " && r.replicas == 0", New: "",
+		Old: " && r.replicasFailed", New: "",
 		Dir: "redisstore", Run: "TestSentinelExcusesAReplicaOnlyAfterItHasFailed",
 	},
 	{

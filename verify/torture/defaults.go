@@ -26,6 +26,7 @@ const (
 	failureTimeout = 3 * time.Second  // after which Sentinel or the Cluster replaces a master
 	partitionTime  = 30 * time.Second // below repl-timeout, after which a master drops its replica
 	demotionTime   = 15 * time.Second // in which Sentinel itself demotes an old master
+	shortPartition = 12 * time.Second // long enough for a failover
 	rejoinTime     = 3 * time.Second  // in which a rolling upgrade restarts an old master
 )
 
@@ -126,6 +127,10 @@ func (s *defaultSentinels) nemeses() []Nemesis {
 		{
 			Name: "partition", About: "the master, one sentinel and half of the workers are cut off from the other servers",
 			long: true, lasts: about(partitionTime), begin: s.isolateMaster,
+		},
+		{
+			Name: "short partition", About: "the same partition, which ends soon after the failover",
+			long: true, lasts: about(shortPartition), begin: s.isolateMaster,
 		},
 	}
 }

@@ -51,17 +51,21 @@ func TestDefaultSettingsGiveNoSecondHolder(t *testing.T) {
 // A Sentinel updates its view of a replica only every ten seconds. Here, each failover comes sooner
 // than that after the replica has connected.
 func TestRepeatedFailoversGiveNoSecondHolder(t *testing.T) {
-	t.Parallel()
-	cfg := defaultsConfig(t, "sentinel")
-	cfg.Nemeses, cfg.Workloads = []string{"short failover"}, []Workload{Mutex}
-	cfg.Duration, cfg.Pace, cfg.Goroutines, cfg.Names = 2*time.Minute, time.Second, 60, 200
-	r, err := Run(t.Context(), cfg)
-	if err != nil {
-		t.Fatalf("seed %d: %v", cfg.Seed, err)
-	}
-	t.Log(r)
-	if r.Bad() {
-		t.Errorf("seed %d: the run found violations", cfg.Seed)
+	for _, fault := range []string{"short failover", "short partition"} {
+		t.Run(fault, func(t *testing.T) {
+			t.Parallel()
+			cfg := defaultsConfig(t, "sentinel")
+			cfg.Nemeses, cfg.Workloads = []string{fault}, []Workload{Mutex}
+			cfg.Duration, cfg.Pace, cfg.Goroutines, cfg.Names = 2*time.Minute, time.Second, 60, 200
+			r, err := Run(t.Context(), cfg)
+			if err != nil {
+				t.Fatalf("seed %d: %v", cfg.Seed, err)
+			}
+			t.Log(r)
+			if r.Bad() {
+				t.Errorf("seed %d: the run found violations", cfg.Seed)
+			}
+		})
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 // Replication is the section of INFO with that name.
 type Replication struct {
 	ID        string // of the data's history; it changes in a failover or restart
+	FormerID  string // the ID before the last promotion
 	IsReplica bool
 	Replicas  []Replica
 }
@@ -28,6 +29,8 @@ func ParseReplication(info string) (r Replication) {
 		switch {
 		case name == "master_replid":
 			r.ID = value
+		case name == "master_replid2":
+			r.FormerID = value
 		case name == "role":
 			r.IsReplica = value == "slave"
 		case hasPrefix && strings.Trim(number, "0123456789") == "":
