@@ -62,16 +62,17 @@ func TestSentinelInAMinorityExcusesNoReplica(t *testing.T) {
 	r := watchedBySentinels(t, 1, 3)
 	s := throughSentinels(t, r, 3)
 	held := acquire(t, s, "held")
-	for _, server := range []*servertest.RedisServer{r.Nodes[1], r.Sentinels[1], r.Sentinels[2]} {
-		server.Stop()
-	}
+	r.Nodes[1].Stop()
+	r.Sentinels[1].Kill() // after a suspension, it would report no failure for 30 s
+	r.Sentinels[2].Stop()
 	mustDo(t, r.Sentinels[0], "SENTINEL", "SET", servertest.Service, "down-after-milliseconds", "2000")
 	eventually(t, "the replica's failure", func() bool {
 		return querySentinel(t.Context(), s.opts.Sentinels[0], servertest.Service).replicas == 0
 	})
 	wantUnconfirmed(t, s, held, "cut off")
 
-	r.Sentinels[1].Continue()
+	r.Sentinels[1].Restart()
+	mustDo(t, r.Sentinels[1], "SENTINEL", "SET", servertest.Service, "down-after-milliseconds", "2000")
 	wantWrites(t, s, held)
 }
 

@@ -172,3 +172,53 @@ func TestSurvivingConnectionToAFormerMasterGrantsNothing(t *testing.T) {
 		t.Error("the lock has two holders")
 	}
 }
+
+// misleadLastSentinel breaks only the connection between the last Sentinel and the replica.
+func misleadLastSentinel(t *testing.T, r *servertest.Replicated) {
+	r.Nodes[1].BlockFrom(r.Sentinels[2].Host())
+	sentinel := storeVia(t, r.Sentinels[2].Addr()).opts.Sentinels[0]
+	eventually(t, "the Sentinel to report the replica as failed", func() bool {
+		return querySentinel(t.Context(), sentinel, servertest.Service).replicasFailed
+	})
+}
+
+// One Sentinel can report a healthy replica as failed.
+func TestOneSentinelExcusesNoReplicaThatTheOthersReach(t *testing.T) {
+	t.Parallel()
+	r := partitionable(t)
+	master, replica := r.Nodes[0], r.Nodes[1]
+	s := storeVia(t, r.SentinelAddrs()...)
+	acquire(t, s, "before")
+	misleadLastSentinel(t, r)
+
+	// The replica misses one acknowledgment, and then works again.
+	master.BlockFrom(replica.Host())
+	grants(t, s, "during the stall", 3*time.Second)
+	master.Unblock()
+	recovered := time.Now()
+	eventually(t, "the replica to work for longer than an opinion lasts", func() bool {
+		acquire(t, s, ownName())
+		return time.Since(recovered) > 3*approvalLife
+	})
+
+	isolate(r, master, replica)
+	if grants(t, s, "x", 2*time.Second) {
+		t.Error("the master in the minority granted a lock")
+	}
+}
+
+// A Sentinel that reported a healthy replica as failed needs time to notice that it is in a minority.
+func TestSentinelThatWasJustCutOffExcusesNoReplica(t *testing.T) {
+	t.Parallel()
+	r := partitionable(t)
+	master, replica := r.Nodes[0], r.Nodes[1]
+	s := storeVia(t, r.Sentinels[2].Addr(), r.Sentinels[0].Addr(), r.Sentinels[1].Addr())
+	acquire(t, s, "before")
+	misleadLastSentinel(t, r)
+	acquire(t, s, "acknowledged")
+
+	isolate(r, master, replica, servertest.ClientHost)
+	if grants(t, s, "x", 4*time.Second) {
+		t.Error("the master in the minority granted a lock")
+	}
+}

@@ -81,7 +81,8 @@ func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service 
 // mayWork reports whether a Sentinel has no evidence that a replica has failed. The master-link-status
 // is no evidence: it can stay "err" for 10 s after a former master has become a replica.
 func mayWork(replica map[string]string) bool {
-	linkIsDown := milliseconds(replica["master-link-down-time"]) != 0 // Sentinel then checks it every second
+	// Sentinel checks a broken link every second. A negative time means that the link was not up yet.
+	linkIsDown := milliseconds(replica["master-link-down-time"]) > 0
 	return !hasFlag(replica, "s_down") && !linkIsDown
 }
 
@@ -126,14 +127,19 @@ func (r sentinelReport) names(m masterState, all []sentinelReport) bool {
 func (s *Store) askSentinels(ctx context.Context, m masterState, acknowledged bool) opinion {
 	reports, now := s.querySentinels(ctx), elapsed.Now()
 	var approvals, dissents, sentinels, replicas int
-	replicasFailed := false
+	var failedVotes, workingVotes int
 	for _, r := range reports {
+		if r.replicas > 0 {
+			workingVotes++
+		}
 		switch {
 		case !r.names(m, reports) && !r.isolated:
 			dissents++
 		case r.names(m, reports) && (r.informed || acknowledged):
 			approvals, sentinels, replicas = approvals+1, max(sentinels, r.sentinels), max(replicas, r.replicas)
-			replicasFailed = replicasFailed || (m.isSilent(acknowledged) && r.replicasFailed)
+			if r.replicasFailed {
+				failedVotes++
+			}
 		}
 	}
 	switch {
@@ -145,6 +151,10 @@ func (s *Store) askSentinels(ctx context.Context, m masterState, acknowledged bo
 	case approvals == 0:
 		return opinion{objection: errSentinelsCutOff}
 	}
+	// A Sentinel also reports a healthy replica as failed if only their connection is broken.
+	voters := min(sentinels, len(s.opts.Sentinels))
+	failureIsAgreed := failedVotes > workingVotes && 2*failedVotes >= voters
+	replicasFailed := m.isSilent(acknowledged) && failureIsAgreed
 	leftAt := m.leftAt
 	if replicas > len(m.Replicas) { // one may have left before the Store first saw this master
 		leftAt = max(leftAt, m.seenAt)

@@ -23,7 +23,7 @@ var replicaMutants = []Mutant{
 	{
 		Name: "a silent replica is excused before Sentinel reports its failure",
 		File: "redisstore/sentinels.go", Func: "Store.askSentinels",
-		Old: " && r.replicasFailed", New: "",
+		Old: "failedVotes > workingVotes && 2*failedVotes >= voters", New: "failedVotes+workingVotes+voters > 0",
 		Dir: "redisstore", Run: "TestSentinelExcusesAReplicaOnlyAfterItHasFailed",
 	},
 	{
