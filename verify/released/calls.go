@@ -70,7 +70,7 @@ func newScript(ctx context.Context, binary, url string) (*script, error) {
 	s := &script{binary: binary, dir: dir}
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	s.env = []string{
-		"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "REDLATCH_URL=" + url,
+		"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "TZ=UTC", "REDLATCH_URL=" + url,
 	}
 	if !strings.HasPrefix(url, "zk:") { // ZooKeeper's session timeout caps the TTL
 		s.env = append(s.env, "REDLATCH_TTL=10m") // outlasts any stall of the machine
