@@ -159,3 +159,13 @@ def test_host_outside_utc_needs_a_zone(function, options, monkeypatch):
             pass
     with function("job", tz="UTC", **options):
         pass
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("function", [redlatch.mark, redlatch.reset])
+@pytest.mark.parametrize("window", [{"per": "day"}, {"schedule": "0 2 * * *"}])
+def test_mark_and_reset_need_a_zone_outside_utc(function, window, monkeypatch):
+    monkeypatch.setenv("TZ", "Asia/Shanghai")
+    with pytest.raises(ValueError, match='or tz="UTC"'):
+        function("job", **window)
+    assert redlatch.mark("job", tz="UTC", **window)

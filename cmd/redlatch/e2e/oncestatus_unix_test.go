@@ -81,7 +81,7 @@ func TestOnceStatusReportsFailedRun(t *testing.T) {
 	})
 }
 
-func TestOnceWarnsWhenHostIsNotOnUTC(t *testing.T) {
+func TestOnceNeedsAZoneOutsideUTC(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		zone, flags string
@@ -100,6 +100,19 @@ func TestOnceWarnsWhenHostIsNotOnUTC(t *testing.T) {
 		isRejected := p.code() == codeUsage && p.out.String() == "" && strings.Contains(p.err.String(), "needs a time zone")
 		if isRejected != c.isRejected || (!isRejected && p.code() != 0) {
 			t.Errorf("TZ=%s once %s: exit code %d, stderr %q", c.zone, c.flags, p.code(), p.err.String())
+		}
+	}
+}
+
+// With an assumed zone, these would report or clear another period than the job's.
+func TestStatusAndResetNeedAZoneOutsideUTC(t *testing.T) {
+	t.Parallel()
+	for _, window := range []string{"--per month", "--schedule @monthly"} {
+		env := environ(urlVariable+"=file:"+t.TempDir(), "TZ=Europe/Helsinki")
+		once := func(args string) *proc { return startEnv(t, env, strings.Fields("once "+window+" "+args)...) }
+		for _, action := range []string{"--status", "--reset --yes"} {
+			wantContains(t, once(action+" job").want(codeUsage).err.String(), "needs a time zone", "--tz UTC")
+			once(action + " --tz UTC job").want(0)
 		}
 	}
 }

@@ -39,9 +39,15 @@ func (f *windowFields) period(s *session, job string) (p *period.Period, lock st
 		f.Zone = s.Defaults(job).Expect.Zone
 	}
 	p = &period.Period{Asked: jobrun.Now()}
-	p.Window, err = f.window()
-	if err == nil {
-		lock, err = p.LockName(job)
+	if p.Window, err = f.window(); err != nil {
+		return nil, "", err
+	}
+	if lock, err = p.LockName(job); err != nil {
+		return nil, "", err
+	}
+	dependsOnZone := f.hasZone() && f.Per != "hour"
+	if dependsOnZone && f.Zone == "" {
+		err = checkDefaultZone(job)
 	}
 	return p, lock, err
 }
