@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -215,12 +216,19 @@ func (g *failoverGuard) denyWait() {
 	g.waitDeniedUntil = elapsed.Now().Add(deniedFor)
 }
 
-// opinionOn returns an opinion that covers the write. Concurrent writes share one request.
+// opinionOn returns an opinion that covers the write.
 func (w guardedWrite) opinionOn(ctx context.Context, m masterState, acknowledged bool) (opinion, error) {
-	g, now := w.guard, elapsed.Now()
-	if o, _ := g.latest(); o.covers(m, acknowledged, now) {
+	now := elapsed.Now()
+	if o, _ := w.guard.latest(); o.covers(m, acknowledged, now) {
 		return o, nil
 	}
+	return bound.Call(ctx, func() (opinion, error) { return w.requestOpinion(ctx, m, acknowledged, now) })
+}
+
+// requestOpinion asks the Sentinels or the Cluster. Concurrent writes share one request. It outlasts ctx,
+// because callers with short deadlines would otherwise never get a result.
+func (w guardedWrite) requestOpinion(ctx context.Context, m masterState, acknowledged bool, now lease.Instant) (opinion, error) {
+	g := w.guard
 	select {
 	case g.asking <- struct{}{}:
 		defer func() { <-g.asking }()
@@ -230,6 +238,8 @@ func (w guardedWrite) opinionOn(ctx context.Context, m masterState, acknowledged
 	if o, _ := g.latest(); o.covers(m, acknowledged, now) {
 		return o, nil
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lease.CallTimeout)
+	defer cancel()
 	askedAt := elapsed.Now()
 	var o opinion
 	switch {

@@ -40,6 +40,9 @@ type sentinelReport struct {
 	sentinels int               // including this one
 	isolated  bool              // most Sentinels are out of its reach, so it may have missed a failover
 
+	// unreachable has the sorted run IDs of the Sentinels that are out of its reach.
+	unreachable []string
+
 	// replicasFailed means that the Sentinel knows a replica, and that all of them have failed.
 	replicasFailed bool
 
@@ -67,9 +70,14 @@ func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service 
 		master = replicas[i]
 	}
 	r := sentinelReport{master: master, sentinels: len(others) + 1}
-	unreachable := len(slices.DeleteFunc(slices.Clone(others), isReachable))
+	for _, other := range others {
+		if !isReachable(other) {
+			r.unreachable = append(r.unreachable, other["runid"])
+		}
+	}
+	slices.Sort(r.unreachable)
 	outOfTouch := len(slices.DeleteFunc(others, isInTouch))
-	r.isolated = 2*unreachable > r.sentinels
+	r.isolated = 2*len(r.unreachable) > r.sentinels
 	r.informed = len(replicas) == 0 || (isReachable(master) && 2*outOfTouch <= r.sentinels)
 	r.replicasFailed = len(replicas) > 0 && !slices.ContainsFunc(replicas, mayWork)
 	r.replicas = countReplicas(slices.DeleteFunc(replicas, func(r map[string]string) bool {
@@ -125,7 +133,7 @@ func (r sentinelReport) names(m masterState, all []sentinelReport) bool {
 // Only the Sentinel that promotes a replica knows that at once, so it asks all of them. If one is missing,
 // it pauses while a replica may just have been promoted.
 func (s *Store) askSentinels(ctx context.Context, m masterState, acknowledged bool) opinion {
-	reports, now := s.querySentinels(ctx), elapsed.Now()
+	reports, now := s.querySentinels(ctx, m.run), elapsed.Now()
 	var approvals, dissents, sentinels, replicas int
 	var failedVotes, workingVotes int
 	for _, r := range reports {
@@ -164,7 +172,8 @@ func (s *Store) askSentinels(ctx context.Context, m masterState, acknowledged bo
 }
 
 // querySentinels returns the reports of the Sentinels that respond in time and have reached their master.
-func (s *Store) querySentinels(ctx context.Context) (reports []sentinelReport) {
+// It returns early if they suffice to confirm the master with that run ID.
+func (s *Store) querySentinels(ctx context.Context, run string) (reports []sentinelReport) {
 	responses := make(chan sentinelReport, len(s.opts.Sentinels))
 	for _, sentinel := range s.opts.Sentinels {
 		go func() { responses <- querySentinel(ctx, sentinel, s.opts.Service) }()
@@ -181,11 +190,33 @@ func (s *Store) querySentinels(ctx context.Context) (reports []sentinelReport) {
 		case <-ctx.Done():
 			return reports
 		}
-		if len(reports) > 0 && timeout == nil {
+		if len(reports) == 0 {
+			continue
+		}
+		if isConfirmedByAllReachable(run, reports, len(s.opts.Sentinels)) {
+			return reports
+		}
+		if timeout == nil {
 			timeout = time.After(stragglerTimeout)
 		}
 	}
 	return reports
+}
+
+// isConfirmedByAllReachable reports whether most Sentinels name the run ID, and agree that they cannot
+// reach the rest. Waiting for those would delay the writes to a master without a working replica.
+//
+// An older run ID does not suffice, because only an unreachable Sentinel may dispute it.
+func isConfirmedByAllReachable(run string, reports []sentinelReport, listed int) bool {
+	first := reports[0]
+	disagrees := func(r sentinelReport) bool {
+		seesSameSentinels := r.sentinels == first.sentinels && slices.Equal(r.unreachable, first.unreachable)
+		return r.master["runid"] != run || !seesSameSentinels
+	}
+	all := max(listed, first.sentinels)
+	mostResponded := 2*len(reports) > all
+	restIsUnreachable := len(reports)+len(first.unreachable) >= all
+	return mostResponded && restIsUnreachable && !slices.ContainsFunc(reports, disagrees)
 }
 
 // followSentinel makes a failover client close its connections to a replaced master. A client that may
