@@ -222,3 +222,29 @@ func TestSentinelThatWasJustCutOffExcusesNoReplica(t *testing.T) {
 		t.Error("the master in the minority granted a lock")
 	}
 }
+
+// After a failover, a Sentinel lacks the run ID of its master until its next INFO. A process that
+// connected during that failover has seen no replica leave.
+func TestNewProcessOnAFormerMasterGrantsNothing(t *testing.T) {
+	t.Parallel()
+	r := watchedBySentinels(t, 1, 1)
+	mustDo(t, r.Sentinels[0], "SENTINEL", "DEBUG", "INFO-PERIOD", "3600000")
+	former := r.FailOver()
+	r.Moved(former)
+	client := redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName: servertest.Service, SentinelAddrs: r.SentinelAddrs(), DialTimeout: servertest.Patience,
+		Dialer: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr != r.Sentinels[0].Addr() {
+				addr = former.Addr()
+			}
+			return new(net.Dialer).DialContext(ctx, network, addr)
+		},
+	})
+	t.Cleanup(func() { _ = client.Close() })
+	current := throughSentinels(t, r, 1)
+
+	if grants(t, storeOver(t, client, current.opts), "x", 3*identificationDelay) {
+		t.Error("the former master granted a lock")
+	}
+	eventually(t, "a lock on the new master", func() bool { return grants(t, current, ownName(), servertest.Patience) })
+}

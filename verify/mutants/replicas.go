@@ -16,9 +16,15 @@ var replicaMutants = []Mutant{
 	},
 	{
 		Name: "a master that Sentinel no longer names is trusted",
-		File: "redisstore/sentinels.go", Func: "sentinelReport.names",
+		File: "redisstore/sentinel_report.go", Func: "sentinelReport.names",
 		Old: "return r.master[\"runid\"] == m.run ||", New: "return true ||",
 		Dir: "redisstore", Run: "TestReplacedMasterConfirmsNothing",
+	},
+	{
+		Name: "a master that Sentinel lists as a replica is trusted",
+		File: "redisstore/sentinels.go", Func: "Store.askSentinels",
+		Old: "r.hasReplaced(m) &&", New: "false &&",
+		Dir: "redisstore", Run: "TestNewProcessOnAFormerMasterGrantsNothing",
 	},
 	{
 		Name: "a silent replica is excused before Sentinel reports its failure",
