@@ -18,7 +18,7 @@ var replicaMutants = []Mutant{
 		Name: "a master that Sentinel no longer names is trusted",
 		File: "redisstore/sentinel_report.go", Func: "sentinelReport.names",
 		Old: "return r.master[\"runid\"] == m.run ||", New: "return true ||",
-		Dir: "redisstore", Run: "TestReplacedMasterConfirmsNothing",
+		Dir: "redisstore", Run: "TestRestartedFormerMasterGrantsNothing",
 	},
 	{
 		Name: "a master that Sentinel lists as a replica is trusted",
