@@ -78,7 +78,7 @@ func (p *process) join(k *lines.Claim, c lease.Claim, sub *conn, timeout time.Du
 	var lasts, paused bool
 	return p.call(max(timeout, 0), func() func() {
 		if !p.admit() {
-			p.disturbed()
+			p.w.checker.postponedJoin(p, k.Name, c)
 			return func() { paused = true }
 		}
 		var got redismodel.Reply

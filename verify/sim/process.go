@@ -185,10 +185,7 @@ func (p *process) crash(silently bool) {
 }
 
 // onMessage handles a pub/sub message.
-func (p *process) onMessage(c *conn, message string, epoch int) {
-	if p.sub != c {
-		return
-	}
+func (p *process) onMessage(message string, epoch int) {
 	p.w.tracef("%v receives %q", p, message)
 	kind, rest, _ := strings.Cut(message, "\n")
 	now := p.clock()
@@ -205,6 +202,19 @@ func (p *process) onMessage(c *conn, message string, epoch int) {
 		p.book.News(parts[2], parts[0], now)
 	case "l":
 		p.book.News(rest, "", now)
+	}
+}
+
+// onLostMessage records a message that did not reach the process. A waiter polls for a lost grant, but
+// a claim that has left does not. Its grant expires, and the server then takes the process for hung.
+func (p *process) onLostMessage(message string) {
+	rest, isGrant := strings.CutPrefix(message, "g\n")
+	if !isGrant {
+		return
+	}
+	parts := strings.SplitN(rest, "\n", 4)
+	if id, name := parts[0], parts[3]; p.book.Claim(name, id) == nil {
+		p.faultyUntil = max(p.faultyUntil, p.w.now+int64(lines.Grant))
 	}
 }
 

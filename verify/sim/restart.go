@@ -71,6 +71,16 @@ func (p *process) admit() bool {
 	return true
 }
 
+// postponedJoin records a join that admit has refused. If the join would have confirmed a grant, that
+// grant can expire. The server then takes the process for hung, and removes its waiters.
+func (ck *checker) postponedJoin(p *process, lock string, c lease.Claim) {
+	p.disturbed()
+	d := ck.lockState(lock)
+	if hasGrant := d.holder == c.ID || d.shares[c.ID] != 0; hasGrant {
+		p.faultyUntil = max(p.faultyUntil, ck.w.now+int64(min(c.TTL, lines.Grant)))
+	}
+}
+
 // watchRestarts asks for the server's instance twice a second.
 func (p *process) watchRestarts() {
 	p.after(500*time.Millisecond, func() {

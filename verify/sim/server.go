@@ -74,15 +74,23 @@ func (s *server) publish(channel, message string, old bool) int {
 		n++
 		if c.broken || c.p.isCut() {
 			c.broken = true // losing data breaks the connection
+			c.p.onLostMessage(message)
 			continue
 		}
 		c.last = max(c.last, s.w.now+int64(c.p.delay()))
 		epoch := s.epoch
 		c.p.receive(c.last, func() {
-			if !c.broken {
-				c.p.onMessage(c, message, epoch)
+			if c.broken || c.p.sub != c {
+				c.p.onLostMessage(message)
+				return
 			}
+			c.p.onMessage(message, epoch)
 		})
+	}
+	for _, p := range s.w.procs {
+		if n == 0 && p.channel == channel { // a process that has polled keeps its grant without a subscription
+			p.onLostMessage(message)
+		}
 	}
 	return n
 }

@@ -64,8 +64,8 @@ func TestSeedsWithCrowds(t *testing.T) {
 	}
 }
 
-// These seeds exposed bugs in production code. If you change how seeds map to runs, reintroduce
-// each bug and find a new seed.
+// These seeds exposed bugs in production code or in the checker. If you change how seeds map to runs,
+// reintroduce each bug and find a new seed.
 func TestRegressionSeeds(t *testing.T) {
 	for _, config := range []struct {
 		seed   uint64
@@ -75,6 +75,8 @@ func TestRegressionSeeds(t *testing.T) {
 	}{
 		{82, false, false, "no process was notified of a gap, so the lock stayed free until the next poll"},
 		{8608605675535856578, false, true, "the record of an expired grant cost a recovered process its queue positions"},
+		{8451375306527904626, false, true, "the checker overlooked that the pause after a restart can outlast a grant"},
+		{2738934758520977254, false, false, "the checker overlooked that no waiter polls for the grant of a claim that a failover has revived"},
 	} {
 		if r := Run(Config{Seed: config.seed, Strict: config.strict, Crowds: config.crowds}); r.Failure != "" {
 			t.Errorf("regression: %s\n%s", config.why, Shrink(r))
