@@ -92,6 +92,25 @@ func TestFencesSurviveAClockThatStepsBack(t *testing.T) {
 	}
 }
 
+// A handoff writes an expired ticket key again. That key hides the floor.
+func TestHandoffKeepsTheHighestTicket(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := newStore(t, server.Addr(), Options{})
+	held := acquire(t, s, "n")
+	var latest lease.Standing
+	for range 2 {
+		pass(t, server, time.Second)
+		latest = join(t, s, "n", claim(long), lease.Waiting)
+	}
+	mustDo(t, server, "DEL", s.keys.keys("n", "")[protocol.LastKey])
+	pass(t, server, -time.Minute)
+	leave(t, s, "n", held.Token.ID)
+	if next := join(t, s, "n", claim(long), lease.Waiting); next.Ticket <= latest.Ticket {
+		t.Errorf("ticket %d follows %d", next.Ticket, latest.Ticket)
+	}
+}
+
 // The clock is eight hours fast for one acquire and is then corrected. Later fences exceed that
 // one, so they are ahead of the clock for longer than an idle name's keys normally last.
 func TestFencesIncreaseWhileAheadOfTheClock(t *testing.T) {

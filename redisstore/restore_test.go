@@ -45,14 +45,18 @@ func inBothModes(t *testing.T, name string, f func(c *restartScene)) {
 				}
 				return newStore(t, c.server.Addr(), Options{})
 			}
-			c.holder = c.open()
-			sentAt := elapsed.Now()
-			c.ref = acquire(t, c.holder, "n")
-			c.ref.TTL, c.ref.Proof = minTTL, lease.Proof{Acked: sentAt, Expires: sentAt.Add(long)}
-			pass(t, c.server, time.Second) // so that later tickets are higher
+			c.hold()
 			f(c)
 		})
 	}
+}
+
+func (c *restartScene) hold() {
+	c.holder = c.open()
+	sentAt := elapsed.Now()
+	c.ref = acquire(c.T, c.holder, "n")
+	c.ref.TTL, c.ref.Proof = minTTL, lease.Proof{Acked: sentAt, Expires: sentAt.Add(long)}
+	pass(c.T, c.server, time.Second) // so that later tickets are higher
 }
 
 func (c *restartScene) restart() { c.server.Restart() }
@@ -231,6 +235,41 @@ func TestLockIsNotRestored(t *testing.T) {
 			if after := mustDo(c.T, c.server, "GET", "lock:n"); after != before {
 				c.Errorf("the lock changed from %v to %v", before, after)
 			}
+		})
+	}
+}
+
+// A snapshot has the queue, so its waiters can hold the lock without taking a new ticket.
+func TestLockIsNotRestoredAfterAWaiterFromASnapshot(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		ticketLeft     time.Duration // the rest of the ticket key's life at the restart
+		grantedByLeave bool
+	}{
+		"expired ticket, granted by a join":   {0, false},
+		"expired ticket, granted by a leave":  {0, true},
+		"expiring ticket, granted by a join":  {time.Second, false},
+		"expiring ticket, granted by a leave": {time.Second, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := &restartScene{T: t, server: serve(t)}
+			c.open = func() *Store { return newStore(t, c.server.Addr(), Options{Poll: true}) }
+			c.hold()
+			other, waiter := c.other(), claim(long)
+			join(t, other, "n", waiter, lease.Waiting)
+			mustDo(t, c.server, "PEXPIRE", other.keys.keys("n", "")[protocol.LastKey], strconv.FormatInt(tt.ticketLeft.Milliseconds(), 10))
+			mustDo(t, c.server, "DEL", "lock:n") // the snapshot's lease expires before the restart
+			c.restartWithData()
+
+			if tt.grantedByLeave {
+				leave(t, other, "n", lease.NewID())
+			}
+			join(t, other, "n", waiter, lease.Held)
+			leave(t, other, "n", waiter.ID)
+			pass(t, c.server, 2*time.Second)
+			c.ref.Proof.Acked = c.ref.Proof.Acked.Add(-2 * time.Second)
+			mustRenew(t, c.holder, c.ref, lease.Gone)
 		})
 	}
 }

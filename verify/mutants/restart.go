@@ -9,6 +9,12 @@ var restartMutants = []Mutant{
 		Dir: "redisstore", Run: "TestLockIsNotRestored",
 	},
 	{
+		Name: "a restore ignores a waiter that a snapshot has brought back",
+		File: "redisstore/internal/protocol/scripts/queue.lua",
+		Old:  "local left = redis.call('PTTL', last)", New: "local left = -1",
+		Dir: "redisstore", Run: "TestLockIsNotRestoredAfterAWaiterFromASnapshot",
+	},
+	{
 		Name: "a restore displaces a holder",
 		File: "redisstore/internal/protocol/scripts/restore.lua",
 		Old:  "'EXISTS', lock, sealed", New: "'EXISTS', sealed",

@@ -75,6 +75,7 @@ func TestRegressionSeeds(t *testing.T) {
 	}{
 		{82, false, false, "no process was notified of a gap, so the lock stayed free until the next poll"},
 		{8608605675535856578, false, true, "the record of an expired grant cost a recovered process its queue positions"},
+		{5099337834209258033, false, false, "a holder restored its lock after a waiter from the saved queue had held it"},
 		{8451375306527904626, false, true, "the checker overlooked that the pause after a restart can outlast a grant"},
 		{2738934758520977254, false, false, "the checker overlooked that no waiter polls for the grant of a claim that a failover has revived"},
 	} {

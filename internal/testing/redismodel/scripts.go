@@ -257,9 +257,23 @@ func (c *call) ahead(field string, most int64) bool {
 	return left > 0 && left <= most
 }
 
+func (c *call) keepTicket(granted uint64) {
+	switch left := c.TTL(c.Last); {
+	case left == -2:
+		highest := granted
+		if waiting := c.Waiting(); len(waiting) > 0 {
+			highest = waiting[len(waiting)-1].Ticket
+		}
+		c.Set(c.Last, digits(highest), coveredLife)
+	case left >= 0 && left < coveredLife:
+		c.expire(c.Last, coveredLife)
+	}
+}
+
 func (c *call) handOff(id string, ticket uint64, e Entry) {
 	ms := min(e.TTL, grant)
 	c.zrem(c.Queue, id)
+	c.keepTicket(ticket)
 	c.grant(id, e.Head+digits(ticket)+e.Tail, e.Slots, e.Need, ms, e.Channel)
 	receivers := c.Publish(e.Channel, "g\n"+id+"\n"+digits(ticket)+"\n"+digits(ms)+"\n"+c.Lock)
 	if receivers > 0 || c.ahead("!poll "+e.Channel, polls) {
@@ -295,6 +309,7 @@ func (c *call) promote(me string) (ticket uint64, e Entry) {
 			return 0, Entry{}
 		case first.ID == me:
 			c.remove(me)
+			c.keepTicket(first.Ticket)
 			return first.Ticket, e
 		default:
 			if c.handOff(first.ID, first.Ticket, e); c.taken && c.group == nil {

@@ -80,6 +80,19 @@ local function ahead(field, most)
   return left > 0 and left <= most
 end
 
+-- keep_ticket makes the ticket key last as long after a grant from the queue as after a new ticket. A
+-- snapshot's queue can outlive that key, and restore.lua must still see that a waiter has held the lock.
+-- The key hides the floor, so it gets the queue's highest ticket. If a write is denied, so is the grant.
+local function keep_ticket(granted)
+  local left = redis.call('PTTL', last)
+  if left == -2 then
+    local highest = redis.call('ZRANGE', queue, '-1', '-1', 'WITHSCORES')[2] or granted
+    redis.pcall('SET', last, digits(tonumber(highest)), 'PX', COVERED_LIFE_TEXT)
+  elseif left >= 0 and left < COVERED_LIFE then
+    redis.pcall('PEXPIRE', last, COVERED_LIFE_TEXT)
+  end
+end
+
 -- grant_to grants the lock to a waiter for a short lease and notifies it. The order matters. ZREM is
 -- first because it is allowed when out of memory and permits further writes. The lock is written
 -- before PUBLISH announces it. If the process neither receives the message nor polls, the grant is
@@ -90,6 +103,7 @@ end
 local function grant_to(id, ticket, e)
   local ms = math.min(e.ttl, GRANT)
   redis.call('ZREM', queue, id)
+  keep_ticket(ticket)
   local refused = grant(id, e.head .. ticket .. e.tail, e, ms, e.channel)
   if not refused then
     local heard = publish(e.channel, 'g\n' .. id .. '\n' .. ticket .. '\n' .. ms .. '\n' .. lock)
@@ -127,6 +141,7 @@ local function promote(me)
       return
     elseif id == me then
       remove(id)
+      keep_ticket(ticket)
       return ticket, e
     elseif not grant_to(id, ticket, e) or value and not group then
       return
