@@ -82,7 +82,7 @@ end
 
 -- keep_ticket makes the ticket key last as long after a grant from the queue as after a new ticket. A
 -- snapshot's queue can outlive that key, and restore.lua must still see that a waiter has held the lock.
--- The key hides the floor, so it gets the queue's highest ticket. If a write is denied, so is the grant.
+-- The key hides the floor, so it gets the queue's highest ticket. The grant reports a denied SET.
 local function keep_ticket(granted)
   local left = redis.call('PTTL', last)
   if left == -2 then
