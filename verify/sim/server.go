@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/internal/testing/redismodel"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -113,6 +114,8 @@ func (s *server) step(by time.Duration) {
 	s.off += int64(by)
 	if by > 0 {
 		s.newEpoch(false)
+		// An unconfirmed grant now expires early, and its process then loses its queue positions.
+		s.w.checker.faultyUntil = max(s.w.checker.faultyUntil, s.w.now+int64(lines.Grant))
 		return
 	}
 	s.w.checker.stretched += -by // leases and waits last correspondingly longer

@@ -78,6 +78,7 @@ func TestRegressionSeeds(t *testing.T) {
 		{5099337834209258033, false, false, "a holder restored its lock after a waiter from the saved queue had held it"},
 		{8451375306527904626, false, true, "the checker overlooked that the pause after a restart can outlast a grant"},
 		{2738934758520977254, false, false, "the checker overlooked that no waiter polls for the grant of a claim that a failover has revived"},
+		{10801273, false, false, "the checker overlooked that a forward clock step ends a grant before its holder renews or releases it"},
 	} {
 		if r := Run(Config{Seed: config.seed, Strict: config.strict, Crowds: config.crowds}); r.Failure != "" {
 			t.Errorf("regression: %s\n%s", config.why, Shrink(r))
