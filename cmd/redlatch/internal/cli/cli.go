@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/alarm"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
@@ -25,6 +26,7 @@ import (
 
 // Main runs the process's command line and returns the exit code.
 func Main() int {
+	alarm.Start()
 	child.RunLauncher()
 	if os.Getenv("GOGC") == "" {
 		// Package initialization almost fills the default minimum heap, so even the shortest
