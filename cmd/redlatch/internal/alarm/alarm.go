@@ -19,15 +19,19 @@ import (
 const period = time.Second
 
 // Start keeps a timer pending as long as the process has several processors. A single processor
-// needs none, because the collector has that processor.
+// needs none, because the collector has that processor. The first timers are always set, because an
+// agent changes its number of processors later.
 func Start() {
 	// Two timers alternate, so that one is pending while the other fires.
-	set(period)
-	set(2 * period)
+	now := time.Now()
+	set(now.Add(period))
+	set(now.Add(2 * period))
 }
 
-func set(delay time.Duration) {
-	if runtime.GOMAXPROCS(0) > 1 {
-		time.AfterFunc(delay, func() { set(2 * period) })
-	}
+func set(due time.Time) {
+	time.AfterFunc(time.Until(due), func() {
+		if runtime.GOMAXPROCS(0) > 1 {
+			set(due.Add(2 * period))
+		}
+	})
 }

@@ -13,15 +13,20 @@ import (
 // Without the alarm, that stall lasts a minute.
 func TestStartEndsAStall(t *testing.T) {
 	const rounds, limit = 50_000, 45 * time.Second
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+
+	// On Windows, an agent on a host with one CPU starts with one processor, and then adds another.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	Start()
+	runtime.GOMAXPROCS(2)
+
 	var pipe [2]int
 	if err := syscall.Pipe(pipe[:]); err != nil {
 		t.Fatal(err)
 	}
-	defer syscall.Close(pipe[1])
+	defer func() { _ = syscall.Close(pipe[1]) }()
 	received := make(chan struct{}, 1)
 	go func() {
-		defer syscall.Close(pipe[0])
+		defer func() { _ = syscall.Close(pipe[0]) }()
 		for {
 			if n, _ := syscall.Read(pipe[0], make([]byte, 1)); n != 1 {
 				return
@@ -30,7 +35,6 @@ func TestStartEndsAStall(t *testing.T) {
 		}
 	}()
 
-	Start()
 	var stats runtime.MemStats
 	var longest time.Duration
 	for i := 0; i < rounds && longest < period/10; i++ {
