@@ -19,8 +19,8 @@ import (
 const period = time.Second
 
 // Start keeps a timer pending as long as the process has several processors. A single processor
-// needs none, because the collector has that processor. The first timers are always set, because an
-// agent changes its number of processors later.
+// needs none, because the collector has that processor. The first timers are always set, so that an
+// agent can add a processor during its first second.
 func Start() {
 	// Two timers alternate, so that one is pending while the other fires.
 	now := time.Now()
