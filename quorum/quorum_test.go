@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -773,60 +774,79 @@ func ahead(t *testing.T, nodes []*node, name string) (highest uint64) {
 	return highest
 }
 
-// Several processes compete while servers fail and recover. Holds must not overlap, fences must
-// increase, and there must be progress.
 func TestContentionWithServerFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := cluster(5)
-		stop := make(chan struct{})
-		go func() {
-			for i := 0; ; i++ {
-				nodes[i%5].set(func(n *node) { n.state = nodeState(i % 3) })
-				nodes[(i+2)%5].set(func(n *node) { n.state = up })
-				select {
-				case <-stop:
-					return
-				case <-time.After(300 * time.Millisecond):
-				}
-			}
-		}()
-		var holders, turns atomic.Int64
-		var last atomic.Uint64
-		done := make(chan int, 4)
-		for range 4 {
-			l := locker(t, nodes)
-			go func() {
-				n := 0
-				for end := time.Now().Add(10 * time.Second); time.Now().Before(end); {
-					held, err := l.Lock(t.Context(), "x", redlatch.Options{TTL: 5 * time.Second, MaxWait: 10 * time.Second})
-					if err != nil {
-						time.Sleep(10 * time.Millisecond)
-						continue
-					}
-					if now := holders.Add(1); now != 1 {
-						t.Errorf("%d holders", now)
-					}
-					if before := last.Swap(held.Fence()); held.Fence() <= before {
-						t.Errorf("fence %d after %d", held.Fence(), before)
-					}
-					time.Sleep(5 * time.Millisecond)
-					n++
-					turns.Add(1)
-					holders.Add(-1)
-					_ = held.Unlock()
-				}
-				done <- n
-			}()
+		const hold, duration = 50 * time.Millisecond, time.Minute
+		turns := contend(t, cluster(5), 3*time.Second, hold, duration)
+		if held := time.Duration(turns) * hold; held < duration/10 {
+			t.Errorf("the lock was held for only %v of %v", held, duration)
 		}
-		for range 4 {
-			<-done // there is no fairness, so a process may never acquire the lock
-		}
-		close(stop)
-		if turns.Load() < 100 {
-			t.Errorf("only %d acquisitions in 10s", turns.Load())
-		}
-		t.Logf("%d acquisitions", turns.Load())
+		t.Logf("%d acquisitions", turns)
 	})
+}
+
+// If failures move faster than a split vote ends, its rollbacks miss their servers. The grants that
+// remain split later votes, so progress is certain only after the servers have recovered.
+func TestContentionWithFlappingServers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := cluster(5)
+		contend(t, nodes, 300*time.Millisecond, 5*time.Millisecond, 10*time.Second)
+		for _, n := range nodes {
+			n.set(func(n *node) { n.state = up })
+		}
+		if _, err := locker(t, nodes).Lock(t.Context(), "x", redlatch.Options{TTL: time.Second, NoRenew: true, MaxWait: 10 * time.Second}); err != nil {
+			t.Errorf("after the servers recovered: %v", err)
+		}
+	})
+}
+
+// contend lets four processes compete for a lock, and returns how often they acquired it. At each
+// interval, one of the five servers can fail and another recovers. Holds must not overlap, and fences
+// must increase.
+func contend(t *testing.T, nodes []*node, interval, hold, duration time.Duration) int64 {
+	t.Helper()
+	stop := make(chan struct{})
+	var failures sync.WaitGroup
+	defer failures.Wait()
+	defer close(stop)
+	failures.Go(func() {
+		for i := 0; ; i++ {
+			nodes[i%5].set(func(n *node) { n.state = nodeState(i % 3) })
+			nodes[(i+2)%5].set(func(n *node) { n.state = up })
+			select {
+			case <-stop:
+				return
+			case <-time.After(interval):
+			}
+		}
+	})
+	var holders, turns atomic.Int64
+	var last atomic.Uint64
+	var processes sync.WaitGroup
+	for range 4 {
+		l := locker(t, nodes)
+		processes.Go(func() {
+			for end := time.Now().Add(duration); time.Now().Before(end); {
+				held, err := l.Lock(t.Context(), "x", redlatch.Options{TTL: 5 * time.Second, MaxWait: 10 * time.Second})
+				if err != nil {
+					time.Sleep(10 * time.Millisecond)
+					continue
+				}
+				if now := holders.Add(1); now != 1 {
+					t.Errorf("%d holders", now)
+				}
+				if before := last.Swap(held.Fence()); held.Fence() <= before {
+					t.Errorf("fence %d after %d", held.Fence(), before)
+				}
+				time.Sleep(hold)
+				turns.Add(1)
+				holders.Add(-1)
+				_ = held.Unlock()
+			}
+		})
+	}
+	processes.Wait() // there is no fairness, so a process may never acquire the lock
+	return turns.Load()
 }
 
 // After one failure and one rejection, the round must wait for the third server to report ErrHeld.
