@@ -14,7 +14,7 @@ from redlatch._agent import _blocking
 LONG = 3600  # seconds; longer than any test, so nothing passes because a lease expired
 
 # With this code, a holder continues after a loss, as one does that has not learned of it yet.
-NO_INTERRUPTS = "import redlatch; redlatch._holds._interrupt.Interrupter.fire = lambda _: None"
+NO_INTERRUPTS = "import redlatch; redlatch._stopping._interrupt.Interrupter.fire = lambda _: None"
 
 WINDOWS = sys.platform == "win32"
 KILLED = 137 if WINDOWS else -signal.SIGKILL  # the status after on_lost="kill"

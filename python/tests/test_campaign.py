@@ -10,8 +10,7 @@ import pytest
 
 import redlatch
 from redlatch._agent._blocking import STOP_INTERVAL
-from redlatch._holds import _interrupt
-from redlatch._system import _tracing
+from redlatch._stopping import _interrupt, _tracing
 from scripted import NEVER, error, near, ok
 
 OUTAGE = error("unavailable", outage=True)

@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 import redlatch
-from redlatch._holds import _elect, _stop
+from redlatch._holds import _elect
+from redlatch._stopping import _stopper
 from support import LONG, command, is_held, kill_agent, lose, until
 
 CANDIDATE = """
@@ -384,12 +385,12 @@ def test_repeated_cancellation_spares_an_older_task(wrap, monkeypatch):
         older.append(asyncio.create_task(shutdown.wait()))
         await end_first_term(lead, ready)
         await cleaning.wait()
-        await asyncio.sleep(2 * _stop.INTERVAL)  # the loop runs the repetition's timer first
+        await asyncio.sleep(2 * _stopper.INTERVAL)  # the loop runs the repetition's timer first
         shutdown.set()
         await asyncio.wait([*older, *tasks])
         assert not older[0].cancelled()
 
-    monkeypatch.setattr(_stop, "CLEANUP_TIME", 0)
+    monkeypatch.setattr(_stopper, "CLEANUP_TIME", 0)
     ready, cleaning, shutdown = (asyncio.Event() for _ in range(3))
     older, tasks = [], []
     asyncio.run(main())
@@ -437,7 +438,7 @@ def test_task_that_the_leader_has_canceled_finishes_its_cleanup(monkeypatch):
         term_ended.set()
         assert await tasks[0]
 
-    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", LONG)
+    monkeypatch.setattr("redlatch._stopping._stopper.CLEANUP_TIME", LONG)
     ready, cleaning, term_ended = (asyncio.Event() for _ in range(3))
     tasks = []
     asyncio.run(main())
@@ -461,7 +462,7 @@ def test_leader_can_stop_its_own_tasks_first(monkeypatch):
             task.cancel()
             await asyncio.wait([task])
 
-    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", LONG)
+    monkeypatch.setattr("redlatch._stopping._stopper.CLEANUP_TIME", LONG)
     ready, steps = asyncio.Event(), []
     asyncio.run(end_first_term(lead, ready))
     assert steps == ["cleaned up"]

@@ -282,7 +282,7 @@ def test_busy_client_stays_usable(client, start, postgres_url, redis_url):
         from concurrent.futures import ThreadPoolExecutor
         from contextlib import suppress
         from interrupts import lock, lose
-        redlatch._holds._interrupt.INTERVAL = redlatch._holds._stop.INTERVAL
+        redlatch._stopping._interrupt.INTERVAL = redlatch._stopping._stopper.INTERVAL
 
         REDIS_URL, POSTGRES_URL = {redis_url!r}, {postgres_url!r}
         {CLIENTS[client]}

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 import redlatch
-from redlatch._holds._interrupt import Interrupter
-from redlatch._holds._stop import Canceller
+from redlatch._stopping._cancel import Canceller
+from redlatch._stopping._interrupt import Interrupter
 from support import LONG, lose, until
 
 PROGRAM = Path(__file__).parent / "blocks/interrupts.py"
@@ -156,7 +156,7 @@ def test_program_exits_quietly_while_a_lost_block_is_suspended(start):
                 yield
 
         next(unfinished := rows())
-        until(lambda: redlatch._system._tracing._watches)
+        until(lambda: redlatch._stopping._tracing._watches)
     """
     assert start(source, stderr=subprocess.STDOUT).finish() == []
 

@@ -15,7 +15,7 @@ from support import KILLED, LONG, WINDOWS, assert_released, lose
 def test_swallowed_cancellations_are_repeated_and_cleanup_completes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", LONG, raising=False)
+    monkeypatch.setattr("redlatch._stopping._stopper.CLEANUP_TIME", LONG, raising=False)
 
     async def main() -> None:
         steps = []
@@ -40,7 +40,7 @@ def test_swallowed_cancellations_are_repeated_and_cleanup_completes(
 
 
 def test_endless_cleanup_is_canceled(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", 0.1, raising=False)
+    monkeypatch.setattr("redlatch._stopping._stopper.CLEANUP_TIME", 0.1, raising=False)
 
     async def main() -> None:
         async with redlatch.lock("x", ttl=LONG) as held:
@@ -65,7 +65,7 @@ def test_endless_cleanup_is_canceled(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_awaited_task_does_not_outlive_a_lost_block(
     wrap: Callable[[Any], Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", 0.1)
+    monkeypatch.setattr("redlatch._stopping._stopper.CLEANUP_TIME", 0.1)
 
     async def work(held: redlatch.Held) -> None:
         lose(held)
@@ -162,7 +162,7 @@ def test_busy_redis_client_is_stopped(redis_url: str, name: str) -> None:
 def test_swallowed_interrupt_is_repeated_and_cleanup_completes(start: Start) -> None:
     child = start("""
         import _thread, contextlib
-        redlatch._holds._stop.CLEANUP_TIME = LONG
+        redlatch._stopping._stopper.CLEANUP_TIME = LONG
         try:
             with redlatch.lock("x", ttl=LONG) as held:
                 try:
@@ -173,7 +173,7 @@ def test_swallowed_interrupt_is_repeated_and_cleanup_completes(start: Start) -> 
                 finally:
                     time.sleep(0.2)
                     say("cleaned up")
-                    redlatch._holds._stop.CLEANUP_TIME = 0
+                    redlatch._stopping._stopper.CLEANUP_TIME = 0
                     time.sleep(LONG)
         except redlatch.LockLost:
             say("lost")
@@ -230,7 +230,7 @@ def test_close_stops_a_running_block(start: Start) -> None:
 
 
 def test_task_group_does_not_shelter_its_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", 0.1)
+    monkeypatch.setattr("redlatch._stopping._stopper.CLEANUP_TIME", 0.1)
 
     async def work(held: redlatch.Held) -> None:
         lose(held)

@@ -45,13 +45,13 @@ var pythonMutants = []Mutant{
 	// Safeguard: The exception is repeated, after a time for cleanup.
 	{
 		Name: "a swallowed cancellation is not repeated",
-		File: "python/src/redlatch/_holds/_stop.py", Func: "Canceller._cancel",
-		Old: "task.get_loop().call_later(INTERVAL, self._cancel)", New: "pass",
+		File: "python/src/redlatch/_stopping/_cancel.py", Func: "Canceller._cancel",
+		Old: "self._task.get_loop().call_later(INTERVAL, self._cancel)", New: "pass",
 		Pytest: "test_campaign.py::test_swallowed_cancellation_is_repeated_at_once",
 	},
 	{
 		Name: "cleanup after a loss has no limit",
-		File: "python/src/redlatch/_holds/_stop.py", Func: "Stopper.due",
+		File: "python/src/redlatch/_stopping/_stopper.py", Func: "Stopper.due",
 		Old: " or _platform.now() - self._raised_at >= CLEANUP_TIME", New: "",
 		Pytest: "test_campaign.py::test_cleanup_gets_three_seconds_from_each_cancellation",
 	},
@@ -66,7 +66,7 @@ var pythonMutants = []Mutant{
 	},
 	{
 		Name: "the interrupt is raised outside its with statement",
-		File: "python/src/redlatch/_holds/_interrupt.py", Func: "Interrupter._stack",
+		File: "python/src/redlatch/_stopping/_interrupt.py", Func: "Interrupter._stack",
 		Old: "self._extent.includes(frame)", New: "True",
 		Pytest: "test_interrupts.py::test_interrupt_stays_in_its_block",
 	},

@@ -17,13 +17,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import redlatch
-from redlatch._holds import _interrupt, _stop
-from redlatch._system import _tracing
+from redlatch._stopping import _interrupt, _stopper, _tracing
 
 LONG = 3600
 TRIALS = int(sys.argv[1]) if len(sys.argv) > 1 else 1
 
-_stop.CLEANUP_TIME = LONG
+_stopper.CLEANUP_TIME = LONG
 _interrupt.INTERVAL = 0.005
 logging.getLogger("redlatch").setLevel(logging.ERROR)
 names = (f"interrupts/{os.getpid()}/{number}" for number in itertools.count())

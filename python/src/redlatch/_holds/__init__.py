@@ -2,5 +2,5 @@
 
 _state is the one record of a granted lock. _handles and _blocks are the program's views of it.
 The agent queues and renews. This group adds what only Python knows: which thread or task holds a
-lock, and how to stop it.
+lock. Package _stopping stops that work after a loss.
 """

@@ -8,13 +8,7 @@ from collections.abc import Iterator
 from contextvars import Context
 
 from .. import _frames
-
-# The coroutines that await a call in a thread. A cancellation ends them, but not the call.
-_THREAD_CALLS = (
-    ("asyncio.threads", "to_thread"),
-    ("asgiref.sync", "__call__"),
-    ("anyio._backends._asyncio", "run_sync_in_worker_thread"),
-)
+from . import _libraries
 
 
 def calls(error: BaseException) -> Iterator[Context]:
@@ -22,7 +16,7 @@ def calls(error: BaseException) -> Iterator[Context]:
     asyncio = sys.modules["asyncio"]
     for each in _frames.chain(error):
         for frame, _ in _frames.traceback(each) if isinstance(each, asyncio.CancelledError) else ():
-            if _frames.function(frame) in _THREAD_CALLS:
+            if _libraries.awaits_thread(frame):
                 yield from (v for v in frame.f_locals.values() if isinstance(v, Context))
 
 

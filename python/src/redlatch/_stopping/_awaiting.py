@@ -10,10 +10,7 @@ from contextvars import Context
 from types import FrameType
 from typing import Any
 
-from .. import _frames
-
-# The coroutines that return only after their tasks, or after the call that runs in their context.
-_MODULES = ("asyncio.taskgroups", "asyncio.threads", "asgiref.sync", "anyio._backends._asyncio")
+from . import _libraries
 
 
 def dependencies(task: asyncio.Future[Any]) -> list[object]:
@@ -47,23 +44,18 @@ def suspended_frames(task: asyncio.Task[Any]) -> Iterator[FrameType]:
 def tasks_passed_to_wait(frames: Iterable[FrameType]) -> Iterator[asyncio.Task[Any]]:
     """Yield the tasks of each call of asyncio.wait among the frames."""
     for frame in frames:
-        if _frames.function(frame) != ("asyncio.tasks", "_wait"):
-            continue
-        for future in frame.f_locals.get("fs", ()):
+        for future in _libraries.futures_of_wait(frame):
             yield from [future] if isinstance(future, asyncio.Task) else awaited_tasks(future)
 
 
 def _awaited(future: object) -> Iterator[object]:
     if isinstance(future, asyncio.Future):
-        yield from getattr(future, "_children", ())  # the result of gather
+        yield from _libraries.futures_of_gather(future)
     if not isinstance(future, asyncio.Task) or future.done():
         return
-    if waiter := getattr(future, "_fut_waiter", None):
+    if waiter := _libraries.awaited_future(future):
         yield waiter
     for frame in suspended_frames(future):
-        module, function = _frames.function(frame)
-        if module in _MODULES:
-            variables = frame.f_locals
-            yield from (value for value in variables.values() if isinstance(value, Context))
-            if function == "__aexit__":
-                yield from getattr(variables.get("self"), "_tasks", ())
+        if _libraries.awaits_own_work(frame):
+            yield from (value for value in frame.f_locals.values() if isinstance(value, Context))
+            yield from _libraries.tasks_of_group(frame)

@@ -7,6 +7,7 @@ from types import FrameType
 
 from .. import _frames
 from .._protocol import Message
+from . import _libraries
 
 _MAX_REASON = 500
 
@@ -58,8 +59,7 @@ def _abandons_task(frame: FrameType, error: BaseException) -> bool:
 
     A signal handler of an event loop often starts another task, which exits.
     """
-    runs_loop = frame.f_code.co_name in ("run", "run_until_complete")
-    if not (runs_loop and _frames.package(frame) == "asyncio"):
+    if not _libraries.runs_event_loop(frame):
         return False
     import asyncio
 
@@ -71,9 +71,9 @@ def _abandons_task(frame: FrameType, error: BaseException) -> bool:
 
 def _is_interruption(caller: FrameType, frame: FrameType | None) -> bool:
     """Report whether a step of a traceback is not a call by the work. frame is None at its end."""
-    if _frames.package(caller) == "gevent":  # another greenlet has thrown the exception
+    if _libraries.is_gevent(caller):  # another greenlet has thrown the exception
         return True
-    if _frames.package(caller) == "asyncio" and caller.f_code.co_name == "_run":
+    if _libraries.runs_callback(caller):
         return frame is None or not frame.f_code.co_flags & _frames.CO_COROUTINE  # not a task
     return frame is not None and _is_signal_handler(caller, frame)
 

@@ -9,33 +9,18 @@ thread's wait for a subprocess ends when that process is killed.
 import _signal  # type: ignore[import-not-found]  # signal is slow to import and to call
 import sys
 import threading
-import weakref
-from contextlib import AsyncExitStack, ExitStack, suppress
-from types import CodeType, FrameType
+from contextlib import suppress
+from types import FrameType
 from typing import Any
 
 from .. import _frames
 from .._errors import LockLost
-from .._system import _bytecode, _platform, _threads, _tracing
-from . import _outcome
-from ._stop import INTERVAL, Stopper, uses_gevent
+from .._system import _platform, _threads
+from . import _libraries, _outcome, _tracing
+from ._extent import Extent
+from ._stopper import INTERVAL, Stopper
 
 _LONGEST_INTERVAL = 1.0
-
-# An exception in these functions and packages can leave a mutex locked, a connection unusable,
-# or a task of asyncio without its wakeup. They are interrupted only in a blocking call, where they
-# expect a KeyboardInterrupt.
-_SPECIAL_METHODS = "__enter__", "__exit__", "__del__"
-_FRAGILE_FUNCTIONS = *_SPECIAL_METHODS, "acquire", "release", "close", "_run_once"
-_FRAGILE_PACKAGES = "logging", "threading", "psycopg", "sqlalchemy"
-
-# After an interrupt, these clients can return the response to an earlier request. asgiref would end
-# the server's event loop, or leave its coroutine running. Even their blocking calls are therefore
-# allowed to return.
-_FRAGILE_CLIENTS = "pymysql", "mysql", "pg8000", "pymemcache", "asgiref"
-
-# The functions that wait for a subprocess, and the variable in which each has its Popen.
-_PROCESS_VARIABLES = {("subprocess", "run"): "process", ("subprocess", "call"): "p"}
 
 
 class Interrupted(KeyboardInterrupt):
@@ -43,46 +28,6 @@ class Interrupted(KeyboardInterrupt):
 
     It is a KeyboardInterrupt because psycopg cancels its query only for that exception.
     """
-
-
-class _Extent:
-    """Recognizes the with statements that end a block, directly or through a wrapper."""
-
-    _exit_callbacks: weakref.ref[object] | None = None  # of the ExitStack that has the block
-
-    def __init__(self, frame: FrameType | None) -> None:
-        # By ID, because a reference to a frame would keep an abandoned block alive.
-        self.entries: dict[int, tuple[CodeType, int]] = {}
-        while frame:
-            code = frame.f_code
-            self.entries[id(frame)] = code, frame.f_lasti
-            if code.co_name == "enter_context":
-                callbacks = _exit_callbacks(frame.f_locals.get("self"))
-                self._exit_callbacks = None if callbacks is None else weakref.ref(callbacks)
-            elif code.co_name != "__enter__" and not _is_contextmanager(frame):
-                break
-            frame = frame.f_back
-
-    def includes(self, frame: FrameType) -> bool:
-        """Report whether a frame is executing the body of such a statement."""
-        code, entry = self.entries.get(id(frame), (None, 0))
-        if code is frame.f_code and _bytecode.of(code).is_in_statement(frame.f_lasti, entry):
-            return True
-        callbacks = self._exit_callbacks() if self._exit_callbacks else None
-        if callbacks is None:
-            return False
-        variables = _bytecode.of(frame.f_code).with_variables(frame.f_lasti)
-        return any(_exit_callbacks(frame.f_locals.get(name)) is callbacks for name in variables)
-
-
-def _is_contextmanager(frame: FrameType) -> bool:
-    caller = frame.f_back if frame.f_code.co_flags & _frames.CO_GENERATOR else None
-    return caller is not None and caller.f_code.co_name == "__enter__"
-
-
-def _exit_callbacks(stack: Any) -> object:
-    """Return what identifies the contents of an ExitStack, even after pop_all, or else None."""
-    return stack._exit_callbacks if issubclass(type(stack), (ExitStack, AsyncExitStack)) else None
 
 
 class Interrupter(Stopper):
@@ -95,9 +40,9 @@ class Interrupter(Stopper):
 
     def __init__(self, caller: FrameType | None) -> None:
         self._thread = threading.get_ident()
-        self._extent = _Extent(caller)
+        self._extent = Extent(caller)
         self._handled_at_entry = id(sys.exception())
-        if uses_gevent():
+        if _libraries.uses_gevent():
             gevent = sys.modules["gevent"]
             self._greenlet, self._loop = gevent.getcurrent(), gevent.get_hub().loop
             return
@@ -155,10 +100,10 @@ class Interrupter(Stopper):
 
     def _kill_subprocess(self, frames: list[FrameType]) -> None:
         """End the wait of subprocess.run or call, which kill their process for any exception."""
-        if any(map(_is_fragile, frames)):
+        if any(map(_libraries.is_fragile, frames)):
             return
         for each in frames:
-            variable = _PROCESS_VARIABLES.get(_frames.function(each))
+            variable = _libraries.PROCESS_VARIABLES.get(_frames.function(each))
             process = each.f_locals.get(variable) if variable else None
             if process and self._is_due(sys._current_exceptions().get(self._thread)):
                 with suppress(OSError):  # it can belong to another user, as with sudo
@@ -166,7 +111,7 @@ class Interrupter(Stopper):
 
     def _at_safe_point(self, frame: FrameType) -> None:
         frames = self._stack(frame) if self.due() else []
-        if any(map(_is_fragile, frames)):
+        if any(map(_libraries.is_fragile, frames)):
             self._watch(frames)
         elif frames:
             self._raise_if_due()
@@ -182,7 +127,9 @@ class Interrupter(Stopper):
             self._watch(frames)
             is_tracing = any(each.f_globals is vars(_tracing) for each in frames)
             is_blocked = previous == self._signaled_at and not is_tracing
-            must_return = frame.f_code.co_name in _SPECIAL_METHODS or any(map(_is_client, frames))
+            must_return = frame.f_code.co_name in _libraries.SPECIAL_METHODS or any(
+                map(_libraries.is_fragile_client, frames)
+            )
             if is_blocked and not must_return:
                 self._raise_if_due()
 
@@ -201,16 +148,6 @@ class Interrupter(Stopper):
     def _throw(self) -> None:
         if self.due() and self._stack(self._greenlet.gr_frame):
             self._greenlet.throw(self.track(Interrupted(self)))
-
-
-def _is_fragile(frame: FrameType) -> bool:
-    if _is_client(frame):
-        return True
-    return _frames.package(frame) in _FRAGILE_PACKAGES or frame.f_code.co_name in _FRAGILE_FUNCTIONS
-
-
-def _is_client(frame: FrameType) -> bool:
-    return _frames.package(frame) in _FRAGILE_CLIENTS
 
 
 class _Handler:

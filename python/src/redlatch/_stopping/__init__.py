@@ -1,0 +1,1 @@
+"""Stops the work of a block whose lock was lost."""
