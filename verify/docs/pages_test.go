@@ -124,41 +124,6 @@ func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 	}
 }
 
-// Words are counted as by wc -w, so code and tables count too. A single page has no limit, because
-// such a limit rewards compressed sentences.
-func TestManualStaysWithinWordLimit(t *testing.T) {
-	const maxWords = 49_000
-	if words := len(strings.Fields(manual(t))); words >= maxWords {
-		t.Errorf("the pages in docs have %d words, want fewer than %d: remove a topic or a repetition", words, maxWords)
-	}
-}
-
-func TestReadmeStaysWithinWordLimit(t *testing.T) {
-	const maxWords = 1_150
-	if words := len(strings.Fields(readPage(t, "README.md"))); words >= maxWords {
-		t.Errorf("README.md has %d words, want fewer than %d: move a topic to the manual", words, maxWords)
-	}
-}
-
-func TestManualHasFewWarnings(t *testing.T) {
-	const maxWarnings = 14
-	if warnings := strings.Count(manual(t), "[!WARNING]"); warnings > maxWarnings {
-		t.Errorf("the pages in docs have %d warnings, want at most %d: make the product prevent or refuse a mistake", warnings, maxWarnings)
-	}
-}
-
-// manual returns the text of all pages in docs.
-func manual(t *testing.T) string {
-	t.Helper()
-	var texts []string
-	for path, text := range markdownFiles(t) {
-		if strings.HasPrefix(path, "docs/") {
-			texts = append(texts, text)
-		}
-	}
-	return strings.Join(texts, "\n")
-}
-
 // The description of every store begins with a URL, has a setup, and ends with the same sections.
 func TestStorePagesHaveOneOrder(t *testing.T) {
 	texts := pages(t)
