@@ -211,6 +211,7 @@ func agentConversions(a *agent, url string) {
 	a.record("acquire_token", "held", request)
 	a.record("release", "a hold of acquire_token", `,"hold":%d`, hold)
 	token := a.send("acquire_token", request)["token"]
+	a.record("confirm", "no replicas", `,"name":"converted","token":%q,"ttl_ms":%d`, token, hour)
 	a.record("release", "a name and a token", `,"name":"converted","token":%q`, token)
 	a.record("release", "a name and a released token", `,"name":"converted","token":%q`, token)
 	hold = a.record("acquire_token", "to detach", request)

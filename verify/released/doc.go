@@ -13,6 +13,9 @@ import (
 	"strings"
 )
 
+// Last is the commit of the last release.
+const Last = "709f231c"
+
 // sortedSet sorts lines and removes duplicates.
 func sortedSet(lines []string) []string { return slices.Compact(slices.Sorted(slices.Values(lines))) }
 

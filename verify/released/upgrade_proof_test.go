@@ -22,25 +22,21 @@ func TestFleetUpgradesAndRollsBack(t *testing.T) {
 	old := installation{name: "old", binary: newest.command(t), source: newest.source(t)}
 	current := installation{name: "new", binary: command(t), source: top(t)}
 
-	// The second URL is the one that the last release recommends.
 	for name, query := range map[string]string{"sentinel": "", "sentinel with all replicas": "?replicas=all&ttl=60s"} {
 		t.Run(name, func(t *testing.T) {
 			servers := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: servertest.Patience})
 			url := "redis+sentinel://locker:secret@" + strings.Join(servers.SentinelAddrs(), ",") + "/" + servertest.Service + query
-			tellNodes := func(command string) {
-				for _, node := range servers.Nodes {
-					servers.Tell(node, strings.Fields(command)...)
-				}
+			createUser := strings.Replace(old.run(t, url, "doctor", "--acl"), "PASSWORD", "secret", 1)
+			for _, node := range servers.Nodes {
+				servers.Tell(node, strings.Fields(createUser)...)
 			}
-			tellNodes(strings.Replace(old.run(t, url, "doctor", "--acl"), "PASSWORD", "secret", 1))
-			upgradeAndRollBack(t, url, old, current, func() { tellNodes("ACL SETUSER locker +wait") })
+			upgradeAndRollBack(t, url, old, current)
 		})
 	}
-	t.Run("postgres", func(t *testing.T) { upgradeAndRollBack(t, servertest.Postgres(t).URL(), old, current, func() {}) })
+	t.Run("postgres", func(t *testing.T) { upgradeAndRollBack(t, servertest.Postgres(t).URL(), old, current) })
 }
 
-// upgradeAndRollBack calls prepare for the steps that precede the upgrade.
-func upgradeAndRollBack(t *testing.T, url string, old, current installation, prepare func()) {
+func upgradeAndRollBack(t *testing.T, url string, old, current installation) {
 	d := &deployment{t: t, url: url, dir: t.TempDir(), cache: servertest.Redis(t, servertest.RedisConfig{}).URL()}
 	if err := os.WriteFile(d.ledger(), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -65,7 +61,6 @@ func upgradeAndRollBack(t *testing.T, url string, old, current installation, pre
 	}()
 	d.awaitWork()
 
-	prepare()
 	current.run(t, url, "ls")
 	current.run(t, url, "doctor")
 	for _, next := range []installation{current, old} {
