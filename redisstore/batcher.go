@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
 const (
@@ -18,17 +19,26 @@ const (
 
 // A request is the acquire, release or seal of one name in a batch.
 type request struct {
-	ctx  context.Context
-	keys []string      // keyspace.keys for an acquire or seal; the lock and its waiters for a release
-	head string        // the start of the token: before the ticket for an acquire, otherwise including it
-	ttl  time.Duration // acquire only
-	tail string        // acquire only: the end of the token
+	ctx   context.Context
+	keys  []string      // keyspace.keys for an acquire or seal; the lock and its waiters for a release
+	head  string        // the start of the token: before the ticket for an acquire, otherwise including it
+	ttl   time.Duration // acquire only
+	tail  string        // acquire only: the end of the token
+	fills bool          // the claim fills a cache
 
 	name string     // seal only
 	seal lease.Seal // seal only
 
 	done   chan struct{} // closed once result is set
 	result result
+}
+
+// purposeOf returns the kind of write that a batch is. That is usual, unless it only fills caches.
+func purposeOf(batch []*request, usual protocol.Write) protocol.Write {
+	if slices.ContainsFunc(batch, func(r *request) bool { return !r.fills }) {
+		return usual
+	}
+	return protocol.Expendable
 }
 
 // A result is the outcome of a request. The zero value means that the server skipped it.

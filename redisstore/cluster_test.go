@@ -464,7 +464,7 @@ func TestWrappedClusterClientWaitsOnTheLocksMaster(t *testing.T) {
 	var together atomic.Int32
 	client.OnNewNode(func(node *redis.Client) {
 		node.AddHook(testHook{around: func(ctx context.Context, cmds []redis.Cmder, send func() error) error {
-			if len(cmds) == 2 && strings.HasPrefix(cmds[0].Name(), "eval") && cmds[1].Name() == "wait" {
+			if len(cmds) >= 2 && strings.HasPrefix(cmds[0].Name(), "eval") && cmds[1].Name() == "wait" {
 				together.Add(1)
 				return acknowledgeWait(ctx, cmds, send)
 			}

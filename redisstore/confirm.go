@@ -18,7 +18,7 @@ import (
 // If the Store waits for no replica, held and replicated are false, and the client's own response
 // suffices. The only error then is a missing permission.
 func (s *Store) Confirm(ctx context.Context, ref driver.Ref) (held, replicated bool, err error) {
-	if !s.waitsByDefault() && s.replicas == nil {
+	if !s.guardsFailovers() {
 		return false, false, nil
 	}
 	for began := elapsed.Now(); ; {
@@ -39,7 +39,7 @@ func (s *Store) Confirm(ctx context.Context, ref driver.Ref) (held, replicated b
 
 // mayFailOver reports whether a write to any server that the Store has used needs a confirmation.
 func (s *Store) mayFailOver() bool {
-	if s.replicas != nil || s.kind.Sentinel { // Sentinel's new master has no replica, while the old one still serves
+	if s.opts.requiresReplicas() || s.kind.Sentinel { // Sentinel's new master has no replica, while the old one still serves
 		return true
 	}
 	for _, one := range s.servers.Range {

@@ -57,10 +57,11 @@ func TestConfirm(t *testing.T) {
 	}
 
 	replica.Stop()
-	ref.TTL = 0
+	want(ref, true, true)
+
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if held, replicated, err := s.Confirm(ctx, ref); held || !replicated || err == nil {
-		t.Errorf("with a silent replica, Confirm = %t, %t, %v, want false, true and an error", held, replicated, err)
+	if held, replicated, err := newStore(t, master.Addr(), Options{Replicas: 1}).Confirm(ctx, ref); held || !replicated || err == nil {
+		t.Errorf("without a required replica, Confirm = %t, %t, %v, want false, true and an error", held, replicated, err)
 	}
 }

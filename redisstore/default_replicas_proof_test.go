@@ -69,7 +69,9 @@ func TestSentinelInAMinorityExcusesNoReplica(t *testing.T) {
 	eventually(t, "the replica's failure", func() bool {
 		return querySentinel(t.Context(), s.opts.Sentinels[0], servertest.Service).replicas == 0
 	})
-	wantUnconfirmed(t, s, held, "cut off")
+	if err := wantUnconfirmed(t, s, held, "cut off"); !isUnconfirmed(err) {
+		t.Errorf("renewal: %v, want no confirmation", err)
+	}
 
 	r.Sentinels[1].Restart()
 	mustDo(t, r.Sentinels[1], "SENTINEL", "SET", servertest.Service, "down-after-milliseconds", "2000")
@@ -86,14 +88,14 @@ func TestClusterExcusesAReplicaOnlyAfterItHasFailed(t *testing.T) {
 	acquire(t, s, "stream") // a replica can acknowledge only a stream that has begun
 	eventually(t, "the replica", func() bool { return len(replicationOf(t, master).Working()) == 1 })
 	for _, node := range cluster.Nodes {
-		if node.Addr() == replicationOf(t, master).Working()[0] {
+		if node.Addr() == replicationOf(t, master).Working()[0].Addr {
 			replica = node
 		}
 	}
 	expireSurvey(s)
 	held := acquire(t, s, "held")
 	replica.Stop()
-	wantUnconfirmed(t, s, held, replica.Addr())
+	wantOnlyRenewals(t, s, held, replica.Addr())
 
 	for _, node := range cluster.Nodes {
 		if node != replica {
@@ -113,7 +115,7 @@ func TestRenewalFollowsAClusterFailover(t *testing.T) {
 	held := acquire(t, renewing, "held")
 	eventually(t, "the replica", func() bool { return len(replicationOf(t, former).Working()) == 1 })
 	replica := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(node *servertest.RedisServer) bool {
-		return node.Addr() == replicationOf(t, former).Working()[0]
+		return node.Addr() == replicationOf(t, former).Working()[0].Addr
 	})]
 	id := mustDo(t, former, "CLUSTER", "MYID").(string)
 	for _, node := range cluster.Nodes { // a master votes only for a node that it knows as a replica

@@ -15,6 +15,7 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -31,9 +32,9 @@ func expireSurvey(s *Store) {
 	})
 }
 
-func replicationOf(t *testing.T, master *servertest.RedisServer) protocol.Replication {
+func replicationOf(t *testing.T, master *servertest.RedisServer) redisinfo.Replication {
 	t.Helper()
-	return protocol.ParseReplication(mustDo(t, master, "INFO", "replication").(string))
+	return redisinfo.Parse(mustDo(t, master, "INFO", "replication").(string)).Replication()
 }
 
 // awaitWorking waits until exactly n replicas have acknowledged the stream.
@@ -92,9 +93,13 @@ func wantWrites(t *testing.T, s *Store, held driver.Ref) {
 	})
 }
 
-func wantUnconfirmed(t *testing.T, s *Store, held driver.Ref, texts ...string) {
+// wantUnconfirmed checks that grants and seals fail. It returns the error of a renewal.
+func wantUnconfirmed(t *testing.T, s *Store, held driver.Ref, texts ...string) (renewal error) {
 	t.Helper()
-	for kind, err := range writes(t, s, held) {
+	errs := writes(t, s, held)
+	renewal = errs["renewal"]
+	delete(errs, "renewal")
+	for kind, err := range errs {
 		if err == nil || !driver.Outage(fault(err)) {
 			t.Fatalf("%s: error = %v, want an outage", kind, err)
 		}
@@ -103,6 +108,15 @@ func wantUnconfirmed(t *testing.T, s *Store, held driver.Ref, texts ...string) {
 				t.Errorf("%s: error = %v, want %q", kind, err, text)
 			}
 		}
+	}
+	return renewal
+}
+
+// wantOnlyRenewals checks that a silent replica fails grants and seals, but not renewals.
+func wantOnlyRenewals(t *testing.T, s *Store, held driver.Ref, texts ...string) {
+	t.Helper()
+	if wantUnconfirmed(t, s, held, texts...) != nil { // the master's last contact may precede the silence
+		eventually(t, "a renewal", func() bool { return s.Renew(t.Context(), []driver.Ref{held})[0].Err == nil })
 	}
 }
 
@@ -145,7 +159,9 @@ func TestDefaultRuleBehindOneAddress(t *testing.T) {
 				wantWrites(t, s, held)
 				return
 			}
-			wantUnconfirmed(t, s, held, replicas[0].Addr())
+			if err := wantUnconfirmed(t, s, held, replicas[0].Addr()); err != nil {
+				t.Errorf("renewal: %v", err)
+			}
 			if st := leave(t, s, "held", held.Token.ID); st.State != lease.Held {
 				t.Errorf("a release found the lock %v", st.State)
 			}
@@ -184,10 +200,10 @@ func TestNewReplicaIsNoticed(t *testing.T) {
 	awaitWorking(t, master, 1)
 	replica.Stop()
 	expireSurvey(running)
-	wantUnconfirmed(t, running, held)
+	wantOnlyRenewals(t, running, held)
 
-	if err := newStore(t, master.Addr(), Options{}).Renew(t.Context(), []driver.Ref{held})[0].Err; !isUnconfirmed(err) {
-		t.Errorf("the first renewal of a new Store = %v, want no confirmation", err)
+	if _, err := attempt(t, newStore(t, master.Addr(), Options{}), "new", claim(long)); !isUnconfirmed(err) {
+		t.Errorf("the first grant of a new Store = %v, want no confirmation", err)
 	}
 }
 
@@ -332,7 +348,7 @@ func TestSentinelExcusesAReplicaOnlyAfterItHasFailed(t *testing.T) {
 	s := throughSentinels(t, r, 1)
 	held := acquire(t, s, "held")
 	r.Nodes[1].Stop()
-	wantUnconfirmed(t, s, held, r.Nodes[1].Addr())
+	wantOnlyRenewals(t, s, held, r.Nodes[1].Addr())
 
 	mustDo(t, r.Sentinels[0], "SENTINEL", "SET", servertest.Service, "down-after-milliseconds", "2000")
 	wantWrites(t, s, held)

@@ -14,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/eviction"
 	"github.com/redlatch/redlatch/internal/listing"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -25,7 +26,8 @@ func (s *Store) refusesEviction() bool { return !s.opts.AcceptEviction && !s.vot
 // record. It follows the join, which has usually brought the survey up to date. A seal is always reported.
 func (s *Store) checkEviction(ctx context.Context, name string, c lease.Claim, st lease.Standing) (lease.Standing, error) {
 	sealed := st.State == lease.Busy && st.Seal.Closed()
-	if !s.refusesEviction() || sealed || eviction.Accepted(ctx) {
+	isExempt := listing.IsCacheFill(c.Owner) || eviction.Accepted(ctx)
+	if !s.refusesEviction() || sealed || isExempt {
 		return st, nil
 	}
 	survey := &s.serverFor(ctx, name).guard.survey
@@ -103,9 +105,9 @@ func mastersOf(ctx context.Context, cluster *redis.ClusterClient) (masters []*re
 }
 
 func queryEviction(ctx context.Context, server protocol.Conn) driver.Eviction {
-	// On error, info is empty and the risk is unknown. Before Redis 7, INFO takes only one section.
-	info, _ := bound.Call(ctx, func() (string, error) { return server.Info(ctx).Result() })
-	risk, reason := eviction.Assess(func(name string) string { return infoField(info, name) })
+	// On error, info is empty and the risk is unknown.
+	info, _ := bound.Call(ctx, func() (redisinfo.Fields, error) { return readInfo(ctx, server) })
+	risk, reason := eviction.Assess(info)
 	return driver.Eviction{Risk: risk, Reason: reason}
 }
 

@@ -74,8 +74,6 @@ func refusedClaims(t *testing.T, s driver.Store) string {
 	t.Helper()
 	job, minimum, vote := claim(long), claim(long), claim(long)
 	job.OnSeal, minimum.HoldsAtLeast, vote.Vote = lease.SealFail, true, true
-	filling, end := eviction.Accept(t.Context())
-	defer end()
 	var refused []string
 	for _, c := range []struct {
 		kind  string
@@ -83,7 +81,7 @@ func refusedClaims(t *testing.T, s driver.Store) string {
 		claim lease.Claim
 	}{
 		{"lock", t.Context(), claim(long)}, {"job", t.Context(), job}, {"mark", t.Context(), markClaim()},
-		{"minimum", t.Context(), minimum}, {"cache", filling, job}, {"vote", t.Context(), vote},
+		{"minimum", t.Context(), minimum}, {"cache", t.Context(), fillClaim()}, {"pause", eviction.Accept(t.Context()), job}, {"vote", t.Context(), vote},
 	} {
 		name := ownName()
 		c.claim.NoWait = true

@@ -20,10 +20,7 @@ func ExampleNew_sentinel() {
 	for _, addr := range sentinels {
 		monitors = append(monitors, redis.NewSentinelClient(&redis.Options{Addr: addr, DialTimeout: time.Second, ReadTimeout: time.Second}))
 	}
-	store, err := redisstore.New(client, redisstore.Options{
-		Replicas:      redisstore.AllReplicas,
-		KnownReplicas: redisstore.SentinelReplicas("locks", monitors...),
-	})
+	store, err := redisstore.New(client, redisstore.Options{Replicas: redisstore.AllReplicas, Sentinels: monitors, Service: "locks"})
 	if err != nil {
 		log.Fatal(err)
 	}

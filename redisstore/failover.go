@@ -2,281 +2,264 @@ package redisstore
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
-// This file has the default rule for replicas; see decisions/0056. If a master has a working replica, one
-// replica must acknowledge each grant, renewal and record. A master that is cut off then grants nothing.
-//
-// An acknowledgment does not settle two cases, for which the Store asks the Sentinels or the Cluster.
-// A replica that has left may have been promoted, and a silent one may have failed.
+// This file adds WAIT and INFO to the pipeline of a write, and passes their responses to rule.go.
 
-// An opinion is what the Sentinels or the Cluster say about a master.
-type opinion struct {
-	askedAt   lease.Instant
-	history   string // the Replication.ID of that master
-	objection error  // why the master must not be trusted
-
-	replicasFailed bool // writes need not wait for the master's replicas
-	provisional    bool // a replica may have been promoted, although nobody reports that yet
-	named          bool // with provisional: a Sentinel has just named this master
-}
-
-// These are the ages at which an opinion is requested again. That of a master whose replicas acknowledge
-// its writes lasts until a replica leaves.
-const (
-	approvalLife  = time.Second
-	objectionLife = 250 * time.Millisecond
-)
-
-// covers reports whether the opinion applies to a write, after which the master had the state m.
-func (o opinion) covers(m masterState, acknowledged bool, now lease.Instant) bool {
-	switch {
-	case o.history != m.ID, o.askedAt < max(m.seenAt, m.leftAt):
-		return false
-	case o.objection != nil, o.provisional, m.isSilent(acknowledged) && !o.replicasFailed:
-		return now.Sub(o.askedAt) < objectionLife
-	}
-	return acknowledged || now.Sub(o.askedAt) < approvalLife
-}
-
-// isSilent reports whether the master lists a working replica, although none acknowledged a write.
-func (m masterState) isSilent(acknowledged bool) bool { return !acknowledged && len(m.Working()) > 0 }
-
-// A failoverGuard applies the default rule to one master.
+// A failoverGuard has what the Store knows about one master.
 type failoverGuard struct {
 	survey survey
-	asking chan struct{} // a semaphore of capacity 1
+	asking chan struct{} // a semaphore of capacity 1, for requesting an opinion
 
-	mu              sync.Mutex
+	mu        sync.Mutex
+	knowledge knowledge
+}
+
+// knowledge is what earlier writes have learned about a master, apart from its survey.
+type knowledge struct {
 	opinion         opinion
+	probe           probe
 	waitDeniedUntil lease.Instant
 }
 
-func (g *failoverGuard) latest() (o opinion, waitDenied bool) {
+func (k knowledge) deniesWait() bool {
+	return k.waitDeniedUntil != 0 && elapsed.Now() < k.waitDeniedUntil
+}
+
+func (g *failoverGuard) latest() knowledge {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	return g.opinion, g.waitDeniedUntil != 0 && elapsed.Now() < g.waitDeniedUntil
+	return g.knowledge
 }
 
-// waitsByDefault reports whether the default rule applies. A quorum relies on its majority instead.
-func (s *Store) waitsByDefault() bool { return s.opts.Replicas == 0 && !s.plain && !s.votes.Load() }
+func (g *failoverGuard) update(change func(*knowledge)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	change(&g.knowledge)
+}
+
+// guardsFailovers reports whether the rule applies. By default, a quorum relies on its majority instead.
+func (s *Store) guardsFailovers() bool {
+	return s.opts.requiresReplicas() || (s.opts.Replicas != NoReplicas && !s.plain && !s.votes.Load())
+}
 
 // confirmsGrants reports whether a grant from the server needs more than its notification.
 func (s *Store) confirmsGrants(server *server) bool {
 	m, _, _ := server.guard.survey.state()
-	o, waitDenied := server.guard.latest()
-	mayFailOver := len(m.Replicas) > 0 || o.objection != nil || o.provisional
-	return s.replicas != nil || (s.waitsByDefault() && mayFailOver && !waitDenied)
+	k := server.guard.latest()
+	hasReplica := len(m.Replicas) > 0 || (m.Hidden && k.probe.foundReplica())
+	// With Sentinel, a replaced master can send the notification.
+	mayFailOver := s.opts.requiresReplicas() || hasReplica || s.kind.Sentinel
+	return s.guardsFailovers() && mayFailOver && !k.deniesWait()
 }
 
 // confirmsHandoffs reports whether a waiter must confirm each grant of which it is notified. Otherwise it
 // must do so from the given time, at which the server may have gained a replica. That time is 0 if
 // replicas do not matter.
 func (s *Store) confirmsHandoffs(server *server) (always bool, from lease.Instant) {
-	_, waitDenied := server.guard.latest()
-	if !s.waitsByDefault() || waitDenied {
-		return s.replicas != nil, 0
+	if !s.guardsFailovers() || server.guard.latest().deniesWait() {
+		return false, 0
 	}
 	_, _, expires := server.guard.survey.state()
-	// With Sentinel, a replaced master can send the notification.
-	return s.kind.Sentinel || s.confirmsGrants(server), expires
+	return s.confirmsGrants(server), expires
 }
 
-// A guardedWrite is one pipeline of writes under the default rule.
+// A guardedWrite is the plan for one pipeline of writes.
 type guardedWrite struct {
-	store  *Store
-	guard  *failoverGuard
-	master *redis.Client // nil without a cluster
+	write // without the responses
 
-	surveys    bool // it repeats the whole survey
-	waits      bool // it sends WAIT
-	protected  bool // the rule applies to it
-	renews     bool // it only extends leases
-	afterQuery bool // it is a renewal, before which the client asked a Sentinel for the master
+	store *Store
+	guard *failoverGuard
+	node  *redis.Client // the master's client; nil without a cluster
+
+	surveys     bool // it repeats the whole survey
+	protected   bool // the rule applies to it
+	waitTimeout time.Duration
 }
 
-// prepareWrite is the [protocol.Guard] of a Store that does not require a number of replicas.
-func (s *Store) prepareWrite(ctx context.Context, client protocol.Conn, key string, purpose protocol.Write) (protocol.Check, error) {
-	needsSurvey := s.waitsByDefault() || (purpose == protocol.Grant && s.refusesEviction())
-	if purpose == protocol.Release || !needsSurvey {
-		return nil, nil // a release that a failover undoes only delays the next holder
+// newWrite returns the part of a write that the Store's options determine.
+func (s *Store) newWrite(purpose protocol.Write) write {
+	w := write{purpose: purpose, minimum: s.opts.Replicas, asksSentinels: len(s.opts.Sentinels) > 0}
+	switch {
+	case s.kind.Sentinel:
+		w.topology = withSentinel
+	case s.kind.Cluster != nil:
+		w.topology = onCluster
 	}
-	w := guardedWrite{store: s, renews: purpose == protocol.Extension}
-	if s.kind.Cluster != nil {
-		var err error
-		if w.master, err = masterForKey(ctx, s.kind.Cluster, key); err != nil {
-			return nil, err
-		}
-		client = w.master
-	}
-	w.guard = &s.serverOf(w.master).guard
-	m, _, expires := w.guard.survey.state()
-	mayHaveRestarted := len(m.Working()) > 0 && s.mayHaveRestarted(ctx, key)
-	w.surveys = w.guard.survey.takeTurn(elapsed.Now()) || mayHaveRestarted
+	return w
+}
 
-	// A cluster client cannot route INFO with a script, and a record should not have to be repeated.
-	// After a restart, WAIT would time out, because the replicas have not returned yet.
-	surveysFirst := w.master != nil || (purpose == protocol.Record && expires == 0) || mayHaveRestarted
-	if w.surveys && surveysFirst {
-		if err := w.guard.survey.read(ctx, client); err != nil {
-			protocol.ReloadSlots(ctx, s.client, err)
-			return nil, err
-		}
-		m, _, _ = w.guard.survey.state()
-		w.surveys = w.master == nil // a Sentinel may still have to confirm the master
-	}
-	o, waitDenied := w.guard.latest()
-	w.protected = s.waitsByDefault() && !waitDenied
+// prepareWrite is the Store's [protocol.Guard].
+func (s *Store) prepareWrite(ctx context.Context, client protocol.Conn, key string, purpose protocol.Write) (protocol.Check, error) {
+	g := guardedWrite{write: s.newWrite(purpose), store: s}
 	// A failover client can keep a connection to a replaced master, so each write must identify its server.
-	inDoubt := o.objection != nil || o.provisional || s.kind.Sentinel
-	if watches := w.protected && (len(m.Replicas) > 0 || inDoubt); !watches && !w.surveys {
+	isGuarded := s.guardsFailovers() && (g.needsReplica() || s.kind.Sentinel)
+	checksEviction := purpose == protocol.Grant && s.refusesEviction()
+	if !isGuarded && !checksEviction {
 		return nil, nil
 	}
-	w.waits = w.protected && len(m.Working()) > 0 && !o.replicasFailed
-
-	// A pause can outlast a short lease. A renewal therefore needs only the master that a Sentinel names
-	// now. If that Sentinel is wrong, the next renewal reaches the new master before the lock expires there.
-	w.afterQuery = w.renews && o.provisional && !o.named && s.followSentinel(ctx) == nil
-	return w.add, s.checkKeysAreUnchanged(ctx, key)
-}
-
-// add is the [protocol.Check] of the write.
-func (w guardedWrite) add(ctx context.Context, pipe redis.Pipeliner, client protocol.Conn) protocol.Receipt {
-	var waited *redis.IntCmd
-	if w.waits {
-		waited = protocol.QueueWait(ctx, pipe, client, 1, w.store.kind.ReadTimeout())
-	}
-	sections := []string{"replication"}
-	if w.surveys {
-		sections = nil
-	}
-	info := pipe.Info(ctx, sections...)
-	return sync.OnceValue(func() error {
-		m, err := w.guard.survey.record(info.Val(), info.Err(), w.surveys)
-		if err != nil || !w.protected || m.ID == "" {
-			return err
+	if s.kind.Cluster != nil {
+		var err error
+		if g.node, err = masterForKey(ctx, s.kind.Cluster, key); err != nil {
+			return nil, err
 		}
-		return w.confirm(ctx, m, waited)
-	})
+		client = g.node
+	}
+	g.guard = &s.serverOf(g.node).guard
+	if err := g.planSurvey(ctx, client, key); err != nil {
+		return nil, err
+	}
+	k := g.guard.latest()
+	g.protected = isGuarded && !k.deniesWait()
+	if g.protected && g.needsReplica() {
+		g.planWait(k)
+	}
+	mayFailOver := len(g.master.Replicas) > 0 || g.awaited > 0 || g.hasMinimum() || s.kind.Sentinel
+	if watches := g.protected && mayFailOver; !watches && !g.surveys {
+		return nil, nil
+	}
+	if g.renews() && k.opinion.provisional && !k.opinion.namesMaster() {
+		g.afterQuery = s.followSentinel(ctx) == nil
+	}
+	return g.add, s.checkKeysAreUnchanged(ctx, key)
 }
 
-// confirm returns nil if the write counts. m is the master's state after it, and waited may be nil.
-func (w guardedWrite) confirm(ctx context.Context, m masterState, waited *redis.IntCmd) error {
-	switch {
-	case waited == nil:
-	case m.IsReplica:
-		return &unconfirmedError{"the master has just become a replica"}
-	case isDenial(waited.Err()):
-		w.guard.denyWait()
+// planSurvey decides whether the write repeats the survey, and sets g.master to the latest result. In some
+// cases, it first repeats the survey in a request of its own.
+func (g *guardedWrite) planSurvey(ctx context.Context, client protocol.Conn, key string) error {
+	survey := &g.guard.survey
+	var expires lease.Instant
+	g.master, _, expires = survey.state()
+	// After a restart, WAIT would time out, because the replicas have not returned yet.
+	mayHaveRestarted := g.needsReplica() && len(g.master.Working()) > 0 && g.store.mayHaveRestarted(ctx, key)
+	g.surveys = survey.takeTurn(elapsed.Now()) || mayHaveRestarted
+
+	isFirstRecord := g.purpose == protocol.Record && expires == 0 // it should not have to be repeated
+	isUnroutable := g.topology == onCluster                       // the client cannot route INFO with a script
+	surveysFirst := mayHaveRestarted || isFirstRecord || isUnroutable
+	if !g.surveys || !surveysFirst {
 		return nil
-	case waited.Err() != nil:
-		return waited.Err()
 	}
-	acknowledged := waited != nil && waited.Val() > 0
-	previous, _ := w.guard.latest()
-	foundReplica := waited == nil && m.isSilent(acknowledged) && !previous.replicasFailed
-	needsRunID := len(w.store.opts.Sentinels) > 0 && m.run == "" && !w.surveys
-	if foundReplica || needsRunID {
-		return protocol.ErrRepeat
-	}
-	o, err := w.opinionOn(ctx, m, acknowledged)
-	skipsPause := w.renews && (o.named || w.afterQuery)
-	switch {
-	case err != nil:
+	if err := survey.read(ctx, client); err != nil {
+		protocol.ReloadSlots(ctx, g.store.client, err)
 		return err
-	case o.objection != nil:
-		return o.objection
-	case m.isSilent(acknowledged) && !o.replicasFailed && waited == nil:
-		return protocol.ErrRepeat // the replica has recovered
-	case m.isSilent(acknowledged) && !o.replicasFailed:
-		return &TooFewReplicasError{Need: 1, silent: strings.Join(m.Working(), ", ")}
-	case o.provisional && !skipsPause:
-		return &unconfirmedError{"a replica has just left the master, and Sentinel may have promoted it"}
 	}
+	g.master, _, _ = survey.state()
+	g.surveys = g.topology != onCluster // a Sentinel may still have to confirm the master
 	return nil
 }
 
-func (g *failoverGuard) denyWait() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-
-	g.waitDeniedUntil = elapsed.Now().Add(deniedFor)
-}
-
-// opinionOn returns an opinion that covers the write.
-func (w guardedWrite) opinionOn(ctx context.Context, m masterState, acknowledged bool) (opinion, error) {
-	now := elapsed.Now()
-	if o, _ := w.guard.latest(); o.covers(m, acknowledged, now) {
-		return o, nil
-	}
-	return bound.Call(ctx, func() (opinion, error) { return w.requestOpinion(ctx, m, acknowledged, now) })
-}
-
-// requestOpinion asks the Sentinels or the Cluster. Concurrent writes share one request. It outlasts ctx,
-// because callers with short deadlines would otherwise never get a result.
-func (w guardedWrite) requestOpinion(ctx context.Context, m masterState, acknowledged bool, now lease.Instant) (opinion, error) {
-	g := w.guard
-	select {
-	case g.asking <- struct{}{}:
-		defer func() { <-g.asking }()
-	case <-ctx.Done():
-		return opinion{}, ctx.Err()
-	}
-	if o, _ := g.latest(); o.covers(m, acknowledged, now) {
-		return o, nil
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lease.CallTimeout)
-	defer cancel()
-	askedAt := elapsed.Now()
-	var o opinion
+// planWait decides for how many replicas the write waits, and for how long.
+func (g *guardedWrite) planWait(k knowledge) {
+	g.waitTimeout = protocol.MaxWait
 	switch {
-	case w.store.kind.Sentinel:
-		o = w.store.askSentinels(ctx, m, acknowledged)
-	case w.master != nil && m.isSilent(acknowledged):
-		o.replicasFailed = clusterReportsFailedReplicas(ctx, w.master)
+	case g.hasMinimum():
+		g.awaited = g.required(k.opinion)
+	case len(g.master.Working()) > 0 && !k.opinion.replicasFailed:
+		g.awaited = 1
+	case g.master.Hidden && k.probe.foundReplica():
+		g.awaited = 1
+	case g.master.Hidden && k.probe.isDue(elapsed.Now()):
+		g.awaited = 1
+		g.waitTimeout = redisinfo.ProbeTimeout
 	}
-	if err := ctx.Err(); err != nil {
-		return opinion{}, err
+}
+
+// add is the [protocol.Check] of the write.
+func (g guardedWrite) add(ctx context.Context, pipe redis.Pipeliner, client protocol.Conn) protocol.Receipt {
+	var wait *protocol.Wait
+	if g.awaited > 0 {
+		readTimeout := g.store.kind.ReadTimeout() // a borrowed connection does not expose its own
+		if node, ok := client.(*redis.Client); ok {
+			readTimeout = node.Options().ReadTimeout
+		}
+		wait = protocol.QueueWait(ctx, pipe, g.awaited, g.waitTimeout, readTimeout)
 	}
-	o.askedAt, o.history = askedAt, m.ID
-	g.mu.Lock()
-	defer g.mu.Unlock()
-
-	g.opinion = o
-	return o, nil
+	var info *redis.StringCmd
+	switch {
+	case g.surveys:
+		info = pipe.Info(ctx)
+	case g.master.ID != "", g.minimum == AllReplicas: // otherwise it reveals no failover
+		info = pipe.Info(ctx, "replication")
+	}
+	return sync.OnceValue(func() error { return g.confirm(ctx, wait, info) })
 }
 
-// An unconfirmedError reports a write to a master that may have been replaced.
-type unconfirmedError struct{ reason string }
-
-func (e *unconfirmedError) Error() string {
-	return fmt.Sprintf("a failover could undo the write: %s; %s", e.reason, replicasOptOut)
+// confirm returns nil if the write counts. wait and info are nil if they were not sent.
+func (g guardedWrite) confirm(ctx context.Context, wait *protocol.Wait, info *redis.StringCmd) error {
+	w, now := g.write, elapsed.Now()
+	if info != nil {
+		var err error
+		w.master, err = g.guard.survey.record(redisinfo.Parse(info.Val()), info.Err(), g.surveys)
+		if w.minimum == AllReplicas { // INFO counts the replicas, so it must not be denied
+			err = info.Err()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if !g.protected {
+		return nil
+	}
+	switch {
+	case wait == nil:
+	case w.master.IsReplica:
+		return errDemoted
+	case isDenial(wait.Err()) && !w.hasMinimum():
+		g.guard.update(func(k *knowledge) { k.waitDeniedUntil = now.Add(deniedFor) })
+		return nil
+	case wait.Err() != nil:
+		return wait.Err()
+	default:
+		w.acks = int(wait.Val())
+		w.appliedBy = now.Add(-wait.Timeout)
+		if w.master.Hidden {
+			g.guard.update(func(k *knowledge) { k.probe = k.probe.after(w.acks > 0, now) })
+		}
+	}
+	if g.wasInsufficient(w) {
+		return protocol.ErrRepeat
+	}
+	if !w.needsOpinion() {
+		return w.judge(opinion{})
+	}
+	o, err := g.opinionOn(ctx, w)
+	switch {
+	case err == nil:
+		return w.judge(o)
+	case w.needsReplica():
+		return err
+	}
+	return nil // only an objection would fail it
 }
 
-const replicasOptOut = "to accept that risk, set replicas=0 (in Go: NoReplicas)"
-
-// isUnconfirmed reports whether the default rule rejected a write that the master applied.
-func isUnconfirmed(err error) bool {
-	few, tooFew := errors.AsType[*TooFewReplicasError](err)
-	_, inDoubt := errors.AsType[*unconfirmedError](err)
-	return (tooFew && few.silent != "") || inDoubt || errors.Is(err, protocol.ErrRepeat)
+// wasInsufficient reports whether the responses call for a command that the pipeline lacked.
+func (g guardedWrite) wasInsufficient(w write) bool {
+	lacksRunID := w.asksSentinels && w.master.ID != "" && !w.master.surveyed
+	if lacksRunID {
+		return true
+	}
+	if !w.needsReplica() || w.awaited > 0 {
+		return false
+	}
+	g.master = w.master
+	g.planWait(g.guard.latest())
+	return g.awaited > 0
 }
 
-// retryUnconfirmed reports whether to repeat a join or break that ended with err. It pauses first. A
-// replica that stops or stalls then delays even a call that does not wait, instead of failing it.
+// retryUnconfirmed reports whether to repeat a call that ended with err. It pauses first. A replica that
+// stops or stalls then delays even a call that does not wait, instead of failing it.
 func retryUnconfirmed(ctx context.Context, began lease.Instant, err error) bool {
 	return err != nil && isUnconfirmed(err) && pauseForFailover(ctx, began)
 }

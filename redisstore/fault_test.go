@@ -107,18 +107,6 @@ func TestQueriesOnAServerWithoutAuthDoNotQuoteThePassword(t *testing.T) {
 	}
 }
 
-func TestSentinelWithoutAuthDoesNotQuoteThePassword(t *testing.T) {
-	t.Parallel()
-	// The login fails first, so an ordinary server can stand for the Sentinel.
-	server := serve(t, "--rename-command", "AUTH", "", "--rename-command", "HELLO", "")
-	sentinel := redis.NewSentinelClient(&redis.Options{Addr: server.Addr(), Password: "secret"})
-	defer sentinel.Close()
-	s := newStore(t, server.Addr(), Options{Replicas: AllReplicas, KnownReplicas: SentinelReplicas("locks", sentinel)})
-	if _, err := s.Join(t.Context(), "n", claim(long)); err == nil || strings.Contains(err.Error(), "secret") {
-		t.Errorf("Join: %v, want an error without the password", err)
-	}
-}
-
 func TestRejectedLoginDiffersFromMissingPermission(t *testing.T) {
 	t.Parallel()
 	for answer, want := range map[string]bool{

@@ -16,6 +16,7 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -292,7 +293,7 @@ func FuzzInfo(f *testing.F) {
 	f.Add("uptime_in_seconds:9223372036854775807\nrun_id:")
 	f.Add("uptime_in_seconds:-5")
 	f.Fuzz(func(t *testing.T, info string) {
-		if n := parseNode(info); n.Uptime < 0 || n.Uptime%time.Second != 0 {
+		if n := redisinfo.Parse(info).Node(); n.Uptime < 0 || n.Uptime%time.Second != 0 {
 			t.Errorf("up for %v", n.Uptime)
 		}
 	})

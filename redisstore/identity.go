@@ -12,6 +12,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -68,8 +69,7 @@ func (i *identity) check() {
 // query asks for the server's run_id, and notifies holders and waiters if the server has changed.
 func (i *identity) query(ctx context.Context) error {
 	age := elapsed.Now().Sub(i.s.restarts.opened) // first, so that a slow response cannot add to it
-	// On error, info is empty.
-	info, err := reconnecting(ctx, i.s, func() (string, error) { return i.server.Info(ctx).Result() })
+	info, err := reconnecting(ctx, i.s, func() (redisinfo.Fields, error) { return readInfo(ctx, i.server) })
 	if err == nil {
 		i.s.serverOf(i.master).guard.survey.recordRestart(info)
 	}
@@ -82,11 +82,11 @@ func (i *identity) query(ctx context.Context) error {
 
 // record records the result of a query, and reports whether the server may lack the Store's claims.
 // age is the Store's.
-func (i *identity) record(info string, err error, age time.Duration) (changed bool) {
+func (i *identity) record(info redisinfo.Fields, err error, age time.Duration) (changed bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 
-	loading := infoField(info, "loading") == "1" // holders cannot restore their locks yet
+	loading := info["loading"] == "1" // holders cannot restore their locks yet
 	i.denied = protocol.ServerCode(err) == "NOPERM"
 	i.failed = err != nil || loading
 	if loading || dialFailed(err) {
@@ -97,7 +97,7 @@ func (i *identity) record(info string, err error, age time.Duration) (changed bo
 		return false
 	}
 	defer i.disconnected.Store(false) // last, because admit reads it before graceEnd
-	node := parseNode(info)
+	node := info.Node()
 	if node.ID == "" || node.ID == i.node { // a proxy may hide it
 		return false
 	}

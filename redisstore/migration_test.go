@@ -4,6 +4,7 @@ package redisstore
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -36,11 +37,11 @@ func TestLockInMigratingSlotCanBeResumed(t *testing.T) {
 	})
 }
 
-// acknowledgeWait makes a WAIT at the end of a pipeline report one replica immediately.
+// acknowledgeWait makes the WAIT of a pipeline report one replica immediately.
 func acknowledgeWait(_ context.Context, cmds []redis.Cmder, send func() error) error {
-	if wait, ok := cmds[len(cmds)-1].(*redis.IntCmd); ok && wait.Name() == "wait" {
-		wait.Args()[1] = 0
-		defer wait.SetVal(1)
+	if i := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool { return cmd.Name() == "wait" }); i >= 0 {
+		cmds[i].Args()[1] = 0
+		defer cmds[i].(*redis.IntCmd).SetVal(1)
 	}
 	return send()
 }

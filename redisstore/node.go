@@ -3,14 +3,13 @@ package redisstore
 import (
 	"cmp"
 	"context"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -77,9 +76,9 @@ func (s *Store) queryNode(ctx context.Context, client interface{ Pipeline() redi
 	if err != nil {
 		return nodeInfo{}, err // if authentication fails, only the pipeline has an error
 	}
-	t := nodeInfo{Node: parseNode(server.Val()), mark: mark.Val()}
+	t := nodeInfo{Node: redisinfo.Parse(server.Val()).Node(), mark: mark.Val()}
 	t.Clock = clock.Val()
-	aof := infoField(persistence.Val(), "aof_enabled")
+	aof := redisinfo.Parse(persistence.Val())["aof_enabled"]
 	t.persistenceKnown = aof == "0" || (aof == "1" && fsync.Err() == nil)
 	t.syncsEveryWrite = aof == "1" && fsync.Val()["appendfsync"] == "always"
 	t.Durable = t.syncsEveryWrite && t.mark != "" && t.mark != t.ID
@@ -108,20 +107,6 @@ func (s *Store) keepMark(run string) {
 			conn.PExpire(ctx, s.keys.mark(), markLife)
 		}
 	})
-}
-
-func parseNode(info string) lease.Node {
-	seconds, _ := strconv.ParseUint(infoField(info, "uptime_in_seconds"), 10, 32)
-	return lease.Node{ID: infoField(info, "run_id"), Uptime: time.Duration(seconds) * time.Second}
-}
-
-func infoField(info, key string) string {
-	for line := range strings.Lines(info) {
-		if value, ok := strings.CutPrefix(line, key+":"); ok {
-			return strings.TrimSpace(value)
-		}
-	}
-	return ""
 }
 
 // of returns the cached result for a run, or false if it is missing or too old.

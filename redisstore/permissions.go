@@ -119,11 +119,11 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 	if s.opts.Scan {
 		all = append(all, Right{Rule: "+scan", Without: withoutNames, Call: []string{"SCAN", "0"}})
 	}
-	wait := Right{Rule: "+wait", Call: []string{"WAIT", "1", "1"}}
-	if s.waitsByDefault() {
-		wait.Without = withoutWait
-	}
-	if s.waitsByDefault() || s.replicas != nil {
+	if s.guardsFailovers() {
+		wait := Right{Rule: "+wait", Call: []string{"WAIT", "1", "1"}}
+		if !s.opts.requiresReplicas() {
+			wait.Without = withoutWait
+		}
 		all = append(all, wait)
 	}
 	if s.opts.Replicas == AllReplicas { // INFO counts the replicas
@@ -142,8 +142,8 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 			all = append(all, Right{Rule: "+" + strings.ToLower(strings.Join(words, "|")), Call: words})
 		}
 		all = append(all, Right{Rule: "+asking", Without: "locks in a migrating slot cannot be renewed", Call: []string{"ASKING"}})
-		if s.waitsByDefault() {
-			all = append(all, Right{Rule: "+cluster|nodes", Without: "a replica that hangs stops locking for longer", Call: []string{"CLUSTER", "NODES"}})
+		if s.guardsFailovers() && !s.opts.requiresReplicas() {
+			all = append(all, Right{Rule: "+cluster|nodes", Without: "a replica that hangs ends holds, and stops locking for longer", Call: []string{"CLUSTER", "NODES"}})
 		}
 	}
 	return all

@@ -5,9 +5,7 @@ package redisstore
 import (
 	"context"
 	"errors"
-	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -122,43 +120,31 @@ func TestEveryHeldResponseWrites(t *testing.T) {
 	}
 }
 
+// requiringAll returns a Store that waits for all replicas that the first Sentinel knows.
+func requiringAll(t *testing.T, r *servertest.Replicated) *Store {
+	t.Helper()
+	s := throughSentinels(t, r, 1)
+	s.opts.Replicas = AllReplicas
+	return s
+}
+
+// expireOpinion makes the next write ask the Sentinels.
+func expireOpinion(s *Store) {
+	s.serverOf(nil).guard.update(func(k *knowledge) { k.opinion.askedAt = k.opinion.askedAt.Add(-countLife) })
+}
+
 func TestDisconnectedReplicasAreRequired(t *testing.T) {
 	t.Parallel()
 	r, master := replicated(t, 2)
-	var sentinels []*redis.SentinelClient
-	for _, addr := range append(r.SentinelAddrs(), "127.0.0.1:1") {
-		c := redis.NewSentinelClient(patient(&redis.Options{Addr: addr, MaxRetries: -1}))
-		t.Cleanup(func() { _ = c.Close() })
-		sentinels = append(sentinels, c)
-	}
-	known := SentinelReplicas(servertest.Service, sentinels...)
-	if n, err := known(t.Context()); n != 2 || err != nil {
-		t.Errorf("%d replicas are known, %v", n, err)
-	}
-	if n, err := known(cancelled(t)); n != 0 || err == nil {
-		t.Errorf("with a ctx that has ended: %d, %v", n, err)
-	}
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer silent.Close()
-	hangs := redis.NewSentinelClient(&redis.Options{Addr: silent.Addr().String(), MaxRetries: -1, ReadTimeout: long})
-	defer hangs.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
-	defer cancel()
-	if n, err := SentinelReplicas(servertest.Service, append(sentinels, hangs)...)(ctx); n != 2 || err != nil || ctx.Err() != nil {
-		t.Errorf("with one hung sentinel, %d replicas are known, %v, %v", n, err, ctx.Err())
-	}
 	r.Nodes[2].Kill()
 	eventually(t, "the master to see that one is gone", func() bool {
 		return r.Nodes[0].Info("replication")["connected_slaves"] == "1"
 	})
 	addr := master.Addr()
-	join(t, newStore(t, addr, Options{Replicas: AllReplicas}), "a", claim(long), lease.Held) // the gap that the option closes
+	join(t, newStore(t, addr, Options{Replicas: AllReplicas}), "a", claim(long), lease.Held) // the gap that the Sentinels close
 	join(t, newStore(t, addr, Options{Replicas: 1}), "b", claim(long), lease.Held)
 	thaw(master)
-	_, err = newStore(t, addr, Options{Replicas: AllReplicas, KnownReplicas: known}).Join(t.Context(), "c", claim(long))
+	_, err := requiringAll(t, r).Join(t.Context(), "c", claim(long))
 	tooFew(t, "one of two is down", err)
 	_, err = newStore(t, addr, Options{Replicas: 2}).Join(t.Context(), "d", claim(long))
 	tooFew(t, "two are required", err)
@@ -189,11 +175,7 @@ func TestBackupIsNotCountedAsReplica(t *testing.T) {
 func TestRemovedReplicaIsNoLongerRequired(t *testing.T) {
 	t.Parallel()
 	r, master := replicated(t, 2)
-	var expected atomic.Int64
-	expected.Store(2)
-	s := newStore(t, master.Addr(), Options{Replicas: AllReplicas, KnownReplicas: func(context.Context) (int, error) {
-		return int(expected.Load()), nil
-	}})
+	s := requiringAll(t, r)
 	join(t, s, "before", claim(long), lease.Held)
 	thaw(master)
 	r.Nodes[2].Kill()
@@ -202,37 +184,41 @@ func TestRemovedReplicaIsNoLongerRequired(t *testing.T) {
 	if !strings.Contains(err.Error(), "SENTINEL RESET") {
 		t.Errorf("the error has no remedy: %v", err)
 	}
-	expected.Store(1)
-	s.replicas.CountEvery = 0
+	r.Tell(r.Sentinels[0], "SENTINEL", "RESET", servertest.Service)
 	eventually(t, "the store to recount the replicas", func() bool {
+		expireOpinion(s)
 		st, err := s.Join(t.Context(), lease.NewID(), claim(long))
 		return err == nil && st.State == lease.Held
 	})
 }
 
-func TestHungSentinelDoesNotDelayRenewal(t *testing.T) {
+func TestCountOfReplicasOutlastsTheSentinels(t *testing.T) {
 	t.Parallel()
-	_, master := replicated(t, 2)
-	asked := make(chan struct{}, 1)
-	hangs := false
-	s := newStore(t, master.Addr(), Options{Replicas: AllReplicas, KnownReplicas: func(ctx context.Context) (int, error) {
-		if !hangs {
-			return 2, nil
-		}
-		asked <- struct{}{}
-		<-ctx.Done()
-		return 0, ctx.Err()
-	}})
-	c := claim(long)
-	st := join(t, s, "n", c, lease.Held)
-	hangs, s.replicas.CountEvery = true, 0
-	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
-	defer cancel()
-	out := s.Renew(ctx, []driver.Ref{{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: c.TTL}})[0]
-	if out.Err != nil || out.State != lease.Held {
-		t.Errorf("a renewal while a sentinel hangs: %v, %v", out.State, out.Err)
+	r, _ := replicated(t, 2)
+	s := requiringAll(t, r)
+	held := acquire(t, s, "held")
+	if err := s.opts.Sentinels[0].Close(); err != nil {
+		t.Fatal(err)
 	}
-	<-asked
+	expireOpinion(s)
+	mustRenew(t, s, held, lease.Held)
+	if n := s.serverOf(nil).guard.latest().opinion.knownReplicas; n != 2 {
+		t.Errorf("%d replicas are known, want 2", n)
+	}
+}
+
+// The second replica keeps confirming the writes of the old master.
+func TestMinimumOfReplicasHeedsTheSentinels(t *testing.T) {
+	t.Parallel()
+	r := watchedBySentinels(t, 2, 1)
+	s := storeOver(t, clientOf(t, &redis.Options{Addr: r.Master().Addr()}), Options{Replicas: 1})
+	// This client stays on the old master, as a failover client's open connections do.
+	s.kind.Sentinel, s.opts.Sentinels, s.opts.Service = true, throughSentinels(t, r, 1).opts.Sentinels, servertest.Service
+	acquire(t, s, "before")
+	r.FailOver()
+	if reply, err := attempt(t, s, "after", claim(long)); !errors.Is(err, errMasterReplaced) && !protocol.Demoted(err) {
+		t.Errorf("on the old master, the lock is %s, %v; want %v", reply.State, err, errMasterReplaced)
+	}
 }
 
 func TestReplicasOptionWithoutReplicas(t *testing.T) {
@@ -248,7 +234,7 @@ func TestReplicasOptionWithoutReplicas(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	s := newStore(t, addr, Options{Replicas: 1})
-	wait, err := s.guard(ctx, s.client, "lock:z", protocol.Grant)
+	wait, err := s.prepareWrite(ctx, s.client, "lock:z", protocol.Grant)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -266,8 +252,7 @@ func TestReplicaOptionsAreValidated(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 	defer client.Close()
-	known := func(context.Context) (int, error) { return 1, nil }
-	for _, o := range []Options{{Replicas: -3}, {Service: "locks"}, {Service: "locks", Sentinels: make([]*redis.SentinelClient, 1)}, {KnownReplicas: known}, {Replicas: 2, KnownReplicas: known}} {
+	for _, o := range []Options{{Replicas: -3}, {Service: "locks"}, {Service: "locks", Sentinels: make([]*redis.SentinelClient, 1)}} {
 		if _, err := New(client, o); err == nil {
 			t.Errorf("%+v was taken", o)
 		}
@@ -313,16 +298,18 @@ func TestReplicaWithTwoNamesCountsOnce(t *testing.T) {
 		}
 		return identified == 3
 	})
-	known := SentinelReplicas(servertest.Service, sentinel)
-	if n, err := known(t.Context()); n != 2 || err != nil {
-		t.Errorf("%d replicas are known, %v; want 2", n, err)
+	known := func() int {
+		return countReplicas(querySentinel(t.Context(), sentinel, servertest.Service).listedReplicas)
+	}
+	if n := known(); n != 2 {
+		t.Errorf("%d replicas are known, want 2", n)
 	}
 
 	// A restarted sentinel knows no run ID of a replica that is down.
 	r.Nodes[1].Kill()
 	r.Nodes[2].Kill()
 	r.Sentinels[0].Restart()
-	if n, err := known(t.Context()); n < 2 || err != nil {
-		t.Errorf("with both replicas down, %d are known, %v; want at least 2", n, err)
+	if n := known(); n < 2 {
+		t.Errorf("with both replicas down, %d are known, want at least 2", n)
 	}
 }

@@ -281,7 +281,7 @@ func TestWaitOnReservedConnectionEndsBeforeReadTimeout(t *testing.T) {
 	defer client.Close()
 	var timeout any
 	client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, _ func() error) error {
-		timeout = cmds[len(cmds)-1].Args()[2]
+		timeout = cmds[1].Args()[2] // WAIT follows the script
 		return redis.ErrClosed
 	}})
 	s, err := New(client, Options{Replicas: 1})

@@ -127,14 +127,20 @@ func (i *identity) inGrace() bool {
 	return end != 0 && elapsed.Now() < lease.Instant(end)
 }
 
-// retryRestart reports whether to repeat a join that ended with err. It first waits for the holders.
+// retryRestart reports whether to repeat a join that ended with err. It first waits for the holders,
+// unless the call would time out meanwhile. A timeout would hide the restart from the caller.
 func (s *Store) retryRestart(ctx context.Context, lock string, err error) bool {
 	if !errors.Is(err, errRestarted) {
 		s.recordFailedDial(ctx, lock, err)
 		return false
 	}
 	i := s.identityOf(ctx, lock)
-	return i != nil && elapsed.Pause(ctx, lease.Instant(i.graceEnd.Load()).Sub(elapsed.Now()))
+	if i == nil {
+		return false
+	}
+	now := elapsed.Now()
+	pause := lease.Instant(i.graceEnd.Load()).Sub(now)
+	return pause < timeLeft(ctx, now, lease.CallTimeout) && elapsed.Pause(ctx, pause)
 }
 
 // recordFailedDial makes later calls check for a restart, if err shows that a lock key's server is down.

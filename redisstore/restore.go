@@ -3,12 +3,13 @@ package redisstore
 import (
 	"cmp"
 	"context"
-	"regexp"
+	"slices"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/internal/restorable"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -89,8 +90,13 @@ func (s *Store) tryRestore(
 	})
 }
 
-// deletedKeys matches the INFO of a server that has deleted keys, and so may have forgotten a ticket.
-var deletedKeys = regexp.MustCompile(`(?m)^(cmdstat_(flushall|flushdb|swapdb):calls=|evicted_keys:)[1-9]`)
+// hasDeletedKeys reports whether a server has flushed or evicted keys, and so may have forgotten a ticket.
+func hasDeletedKeys(info redisinfo.Fields) bool {
+	counts := []string{
+		info["evicted_keys"], info.Part("cmdstat_flushall", "calls"), info.Part("cmdstat_flushdb", "calls"), info.Part("cmdstat_swapdb", "calls"),
+	}
+	return slices.ContainsFunc(counts, func(count string) bool { return count != "" && count != "0" })
+}
 
 // restore tries to restore the refs with the indexes lost, and returns the indexes that succeeded.
 func (s *Store) restore(ctx context.Context, client protocol.Conn, refs []driver.Ref, lost []int) (restored []int, err error) {
@@ -102,8 +108,9 @@ func (s *Store) restore(ctx context.Context, client protocol.Conn, refs []driver
 	info, clock := pipe.Info(ctx, "all"), pipe.Time(ctx)
 	sentAt := elapsed.Now()
 	_, _ = pipe.Exec(ctx) // each command has its error
-	node := parseNode(info.Val())
-	if node.ID == "" || clock.Err() != nil || deletedKeys.MatchString(info.Val()) {
+	fields := redisinfo.Parse(info.Val())
+	node := fields.Node()
+	if node.ID == "" || clock.Err() != nil || hasDeletedKeys(fields) {
 		return nil, cmp.Or(info.Err(), clock.Err())
 	}
 

@@ -352,14 +352,10 @@ func TestPauseAfterRestartIsNotAnOutage(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, serve(t).Addr(), Options{})
 	s.identity.graceEnd.Store(int64(elapsed.Now().Add(long)))
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), long/2)
 	defer cancel()
-	_, _, err := s.sendJoin(ctx, new(lines.Claim), claim(long), s.subscriber.subscription())
-	if ctx.Err() == nil || err == nil {
-		t.Fatalf("the join returned %v before its deadline", err)
-	}
-	if err := s.admit(t.Context(), "lock:n", nil); !errors.Is(err, errRestarted) || driver.Outage(err) {
-		t.Errorf("admit = %v, want an error that starts no fallback", err)
+	if _, err := s.Join(ctx, "n", claim(long)); !errors.Is(err, errRestarted) || driver.Outage(err) {
+		t.Errorf("Join = %v, want an error that names the restart and starts no fallback", err)
 	}
 }
 

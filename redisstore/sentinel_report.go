@@ -1,15 +1,13 @@
 package redisstore
 
 import (
-	"context"
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
-	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
 )
 
 const (
@@ -42,41 +40,51 @@ type sentinelReport struct {
 	// informed means that no failover can be under way without this Sentinel. Either it knows no replica,
 	// or it reaches the master and is in touch with half of the Sentinels.
 	informed bool
+
+	// inTouchAt is a time since which the master and half of the Sentinels have replied to this one.
+	inTouchAt lease.Instant
 }
 
-// querySentinel returns an empty report if the Sentinel does not respond, or denies a command.
-func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service string) sentinelReport {
-	// A failover that ends between the first two calls is then visible in one of them.
-	replicas, err := sentinel.Replicas(ctx, service).Result()
-	if err != nil {
-		return sentinelReport{}
-	}
-	master, err := sentinel.Master(ctx, service).Result()
-	if err != nil {
-		return sentinelReport{}
-	}
-	others, err := sentinel.Sentinels(ctx, service).Result()
-	if err != nil {
-		return sentinelReport{}
-	}
+// newSentinelReport reads a Sentinel's responses to SENTINEL MASTER, REPLICAS and SENTINELS, which were
+// requested at askedAt.
+func newSentinelReport(master map[string]string, replicas, others []map[string]string, askedAt lease.Instant) sentinelReport {
 	if i := slices.IndexFunc(replicas, func(r map[string]string) bool { return hasFlag(r, "promoted") }); i >= 0 {
 		master = replicas[i]
 	}
-	r := sentinelReport{master: master, listedReplicas: slices.Clone(replicas), sentinels: len(others) + 1}
+	r := sentinelReport{master: master, listedReplicas: replicas, sentinels: len(others) + 1}
+	var contacts []time.Duration
+	outOfTouch := 0
 	for _, other := range others {
+		contacts = append(contacts, pingAge(other))
 		if !isReachable(other) {
 			r.unreachable = append(r.unreachable, other["runid"])
 		}
+		if !isInTouch(other) {
+			outOfTouch++
+		}
 	}
 	slices.Sort(r.unreachable)
-	outOfTouch := len(slices.DeleteFunc(others, isInTouch))
 	r.isolated = 2*len(r.unreachable) > r.sentinels
 	r.informed = len(replicas) == 0 || (isReachable(master) && 2*outOfTouch <= r.sentinels)
+	r.inTouchAt = askedAt.Add(-max(pingAge(master), contactWithHalf(contacts)))
 	r.replicasFailed = len(replicas) > 0 && !slices.ContainsFunc(replicas, mayWork)
-	r.replicas = countReplicas(slices.DeleteFunc(replicas, func(r map[string]string) bool {
+	r.replicas = countReplicas(slices.DeleteFunc(slices.Clone(replicas), func(r map[string]string) bool {
 		return hasFlag(r, "promoted") || hasFlag(r, "s_down") || r["master-link-status"] != "ok"
 	}))
 	return r
+}
+
+// countReplicas counts the servers in a response to SENTINEL REPLICAS. A Sentinel can list a server
+// by both its host name and its address. An entry has no run ID until the Sentinel has reached the
+// server, and counts separately until then.
+func countReplicas(entries []map[string]string) int {
+	servers := make(map[string]bool)
+	for _, about := range entries {
+		if about["port"] != "0" { // port 0 is a backup, which cannot be promoted
+			servers[cmp.Or(about["runid"], about["name"])] = true
+		}
+	}
+	return len(servers)
 }
 
 // mayWork reports whether a Sentinel has no evidence that a replica has failed. The master-link-status
@@ -101,7 +109,12 @@ func hasFlag(server map[string]string, flag string) bool {
 // explain the failure of another server.
 func isReachable(server map[string]string) bool {
 	limit := min(maxPingAge, milliseconds(server["down-after-milliseconds"]))
-	return !hasFlag(server, "disconnected") && milliseconds(server["last-ok-ping-reply"]) <= limit
+	return !hasFlag(server, "disconnected") && pingAge(server) <= limit
+}
+
+// pingAge returns the age of a server's last reply to a Sentinel.
+func pingAge(server map[string]string) time.Duration {
+	return milliseconds(server["last-ok-ping-reply"])
 }
 
 func milliseconds(text string) time.Duration {
@@ -112,11 +125,11 @@ func milliseconds(text string) time.Duration {
 // names reports whether m is the Sentinel's master. After a restart, it lists the old run_id until its
 // next INFO. That cannot be told from the run_id of another server, so it counts only if all reports
 // have the same address.
-func (r sentinelReport) names(m masterState, all []sentinelReport) bool {
+func (r sentinelReport) names(m masterState, all []sentinelReport, now lease.Instant) bool {
 	disputed := slices.ContainsFunc(all, func(other sentinelReport) bool {
 		return other.master["ip"] != r.master["ip"] || other.master["port"] != r.master["port"]
 	})
-	predatesRun := milliseconds(r.master["info-refresh"]) > elapsed.Now().Sub(m.started)
+	predatesRun := m.started != 0 && milliseconds(r.master["info-refresh"]) > now.Sub(m.started)
 	return r.master["runid"] == m.run || (predatesRun && !disputed && !hasFlag(r.master, "promoted"))
 }
 

@@ -5,72 +5,23 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
-const (
-	// promotionDelay is how long the other Sentinels may be unaware that one has promoted a replica.
-	promotionDelay = 2 * time.Second
+// stragglerTimeout is how long the other Sentinels may take after the first has responded.
+const stragglerTimeout = 500 * time.Millisecond
 
-	// demotionDelay is how long Sentinel lets a replaced master accept writes. It waits 8 s, and then
-	// acts on the next INFO, which it sends every 10 s.
-	demotionDelay = 13 * time.Second
-
-	// stragglerTimeout is how long the other Sentinels may take after the first has responded.
-	stragglerTimeout = 500 * time.Millisecond
-)
-
-var errSentinelsCutOff = &unconfirmedError{"no replica has it, and the Sentinels that respond are cut off from the master or the other Sentinels; " +
-	"if those were removed permanently, run SENTINEL RESET on each one that remains"}
-
-// askSentinels returns the opinion of Options.Sentinels on a master. Without their responses, it pauses
-// until they would have demoted that master.
-//
-// Only the Sentinel that promotes a replica knows that at once, so it asks all of them. If one is missing,
-// it pauses while a replica may just have been promoted.
-func (s *Store) askSentinels(ctx context.Context, m masterState, acknowledged bool) opinion {
-	reports, now := s.querySentinels(ctx, m.run), elapsed.Now()
-	replaced := slices.ContainsFunc(reports, func(r sentinelReport) bool { return r.hasReplaced(m) && !r.isolated })
-	justSwitched := slices.ContainsFunc(reports, sentinelReport.hasJustSwitched)
-	reports = slices.DeleteFunc(reports, sentinelReport.lacksRunID)
-
-	var approvals, dissents, sentinels, replicas int
-	var failedVotes, workingVotes int
-	for _, r := range reports {
-		if r.replicas > 0 {
-			workingVotes++
-		}
-		switch {
-		case !r.names(m, reports) && !r.isolated:
-			dissents++
-		case r.names(m, reports) && (r.informed || acknowledged):
-			approvals, sentinels, replicas = approvals+1, max(sentinels, r.sentinels), max(replicas, r.replicas)
-			if r.replicasFailed {
-				failedVotes++
-			}
-		}
-	}
-	switch {
-	case replaced, dissents > 0:
+// askSentinels returns the opinion of Options.Sentinels on the master of a write. Only the Sentinel that
+// promotes a replica knows that at once, so it asks all of them.
+func (s *Store) askSentinels(ctx context.Context, w write) opinion {
+	reports := s.querySentinels(ctx, w.master.run)
+	o := vote(reports, len(s.opts.Sentinels), w, elapsed.Now())
+	if o.standing == replaced {
 		_ = s.followSentinel(ctx) // the next attempt repeats it
-		return opinion{objection: &unconfirmedError{"Sentinel names another master"}}
-	case justSwitched:
-		return opinion{provisional: true}
-	case len(reports) == 0:
-		return opinion{provisional: m.leftAt != 0 && now.Sub(m.leftAt) < demotionDelay}
-	case approvals == 0:
-		return opinion{objection: errSentinelsCutOff}
 	}
-	// A Sentinel also reports a healthy replica as failed if only their connection is broken.
-	voters := min(sentinels, len(s.opts.Sentinels))
-	failureIsAgreed := failedVotes > workingVotes && 2*failedVotes >= voters
-	replicasFailed := m.isSilent(acknowledged) && failureIsAgreed
-	leftAt := m.leftAt
-	if replicas > len(m.Replicas) { // one may have left before the Store first saw this master
-		leftAt = max(leftAt, m.seenAt)
-	}
-	justLeft := leftAt != 0 && now.Sub(leftAt) < promotionDelay
-	return opinion{named: true, provisional: justLeft && approvals < sentinels, replicasFailed: replicasFailed}
+	return o
 }
 
 // querySentinels returns the reports of the Sentinels that respond in time.
@@ -103,6 +54,25 @@ func (s *Store) querySentinels(ctx context.Context, run string) (reports []senti
 		}
 	}
 	return reports
+}
+
+// querySentinel returns an empty report if the Sentinel does not respond, or denies a command.
+func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service string) sentinelReport {
+	askedAt := elapsed.Now()
+	// A failover that ends between the first two calls is then visible in one of them.
+	replicas, err := sentinel.Replicas(ctx, service).Result()
+	if err != nil {
+		return sentinelReport{}
+	}
+	master, err := sentinel.Master(ctx, service).Result()
+	if err != nil {
+		return sentinelReport{}
+	}
+	others, err := sentinel.Sentinels(ctx, service).Result()
+	if err != nil {
+		return sentinelReport{}
+	}
+	return newSentinelReport(master, replicas, others, askedAt)
 }
 
 // isConfirmedByAllReachable reports whether most Sentinels name the run ID, and agree that they cannot

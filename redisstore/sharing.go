@@ -44,7 +44,7 @@ func (s *Store) mayShare() bool {
 
 // acquireShared acquires the names with one script call, and reads their locks back.
 func (s *Store) acquireShared(ctx context.Context, batch []*request) {
-	check, err := s.guard(ctx, s.client, batch[0].keys[protocol.LockKey], protocol.Grant)
+	check, err := s.prepareWrite(ctx, s.client, batch[0].keys[protocol.LockKey], purposeOf(batch, protocol.Grant))
 	if err != nil {
 		s.setResults(batch, protocol.Result{Err: err})
 		return

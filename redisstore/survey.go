@@ -7,6 +7,7 @@ import (
 
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/eviction"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -27,18 +28,22 @@ type survey struct {
 	mu        sync.Mutex
 	due       lease.Instant // when a write should repeat the survey
 	expires   lease.Instant // when every write must; 0 before the first result
+	monitor   eviction.Monitor
 	evictions *eviction.State
 	master    masterState
 }
 
 // A masterState is the part of a survey that concerns failovers.
 type masterState struct {
-	protocol.Replication
+	redisinfo.Replication
 
-	run     string        // the run_id; "" if it is unknown for this Replication.ID
-	started lease.Instant // when that run began
-	seenAt  lease.Instant // when this Replication.ID was first seen
-	leftAt  lease.Instant // when a replica was last found to have left; 0 if none has
+	seenAt       lease.Instant // when this Replication.ID was first seen
+	leftAt       lease.Instant // when a replica was last found to have left; 0 if none has
+	mostReplicas int           // that this master or an earlier one has had
+
+	surveyed bool          // a whole response has had this Replication.ID, so the fields below are set
+	run      string        // the run ID; "" if it is unknown
+	started  lease.Instant // when that run began; 0 if it is unknown
 }
 
 // takeTurn reports whether the caller must repeat the survey.
@@ -61,32 +66,42 @@ func (v *survey) state() (master masterState, evictions *eviction.State, expires
 	return v.master, v.evictions, v.expires
 }
 
+// readInfo returns the default sections of INFO. Before Redis 7, it takes only one section as an argument.
+func readInfo(ctx context.Context, server protocol.Conn) (redisinfo.Fields, error) {
+	text, err := server.Info(ctx).Result()
+	return redisinfo.Parse(text), err
+}
+
 // read repeats the survey in a request of its own.
 func (v *survey) read(ctx context.Context, server protocol.Conn) error {
-	info, err := server.Info(ctx).Result() // before Redis 7, INFO takes only one section
+	info, err := readInfo(ctx, server)
 	_, err = v.record(info, err, true)
 	return err
 }
 
 // recordRestart applies a whole response to INFO if the listed replicas belong to another run of the
 // server. Waiting for them would delay a holder that must restore its lock.
-func (v *survey) recordRestart(info string) {
-	if m, _, _ := v.state(); len(m.Working()) > 0 && m.run != parseNode(info).ID {
+func (v *survey) recordRestart(info redisinfo.Fields) {
+	if m, _, _ := v.state(); len(m.Working()) > 0 && m.run != info.RunID() {
 		_, _ = v.record(info, nil, true) // it fails only with an error
 	}
 }
 
 // record applies a response to INFO, which has all sections if whole is set, and otherwise only that
 // on replication. A server that denies INFO is taken to have neither replicas nor evictions.
-func (v *survey) record(info string, err error, whole bool) (masterState, error) {
+func (v *survey) record(info redisinfo.Fields, err error, whole bool) (masterState, error) {
 	now := elapsed.Now()
 	if err != nil && !isDenial(err) {
 		return masterState{}, err
 	}
+	var replication redisinfo.Replication
+	if err == nil {
+		replication = info.Replication()
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
-	replication := protocol.ParseReplication(info)
+	mostReplicas := max(v.master.mostReplicas, len(replication.Replicas))
 	isReplaced := replication.ID != "" && replication.ID == v.master.FormerID
 	switch {
 	case isReplaced: // a connection to the former master has survived the promotion of its replica
@@ -97,14 +112,18 @@ func (v *survey) record(info string, err error, whole bool) (masterState, error)
 		v.master.leftAt = now
 	}
 	v.master.Replication = replication
+	v.master.mostReplicas = mostReplicas
 	switch {
 	case err != nil:
 		v.due, v.expires, v.evictions = now.Add(deniedFor), now.Add(deniedFor), nil
 	case whole:
-		node := parseNode(info)
-		v.master.run, v.master.started = node.ID, now.Add(-node.Uptime)
+		v.master.surveyed = true
+		v.master.run = info.RunID()
+		if uptime, known := info.Uptime(); known {
+			v.master.started = now.Add(-uptime)
+		}
 		v.due, v.expires = now.Add(surveyEvery), now.Add(surveyLife)
-		v.evictions = eviction.Evicting(info, func(name string) string { return infoField(info, name) })
+		v.evictions = v.monitor.Observe(info, now)
 	}
 	return v.master, nil
 }

@@ -8,9 +8,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync/atomic"
+	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -21,13 +22,25 @@ const SafePolicy = "noeviction"
 // NearLimit reports whether at least 90% of a memory limit is in use. A limit of 0 is no limit.
 func NearLimit(used, limit int64) bool { return limit > 0 && used >= limit/100*90 }
 
-// Assess returns the risk of a server, and the reason if it is high. The function field returns a
-// field of INFO, or "" if it is missing. A missing field never lowers the risk.
-func Assess(field func(name string) string) (risk driver.Risk, reason string) {
-	policy := field("maxmemory_policy")
-	evicted, evictedErr := strconv.ParseInt(field("evicted_keys"), 10, 64)
-	used, usedErr := strconv.ParseInt(field("used_memory"), 10, 64)
-	limit, limitErr := strconv.ParseInt(field("maxmemory"), 10, 64)
+// Limit returns the memory at which a server begins to evict keys, or 0 if it has no limit. Azure Cache
+// for Redis includes two reservations in its maxmemory.
+func Limit(info redisinfo.Fields) (limit int64, known bool) {
+	limit, known = info.Number("maxmemory")
+	return limit - reserved(info), known
+}
+
+func reserved(info redisinfo.Fields) int64 {
+	forOperations, _ := info.Number("maxmemory_reservation")
+	forFragmentation, _ := info.Number("maxfragmentationmemory_reservation")
+	return forOperations + forFragmentation
+}
+
+// Assess returns the risk of a server, and the reason if it is high. A missing field never lowers the risk.
+func Assess(info redisinfo.Fields) (risk driver.Risk, reason string) {
+	policy := info["maxmemory_policy"]
+	evicted, evictedIsKnown := info.Number("evicted_keys")
+	used, usedIsKnown := info.Number("used_memory")
+	limit, limitIsKnown := Limit(info)
 	setting := "its maxmemory-policy is " + lease.Printable(cmp.Or(policy, "unknown"))
 	switch {
 	case policy == SafePolicy:
@@ -38,7 +51,7 @@ func Assess(field func(name string) string) (risk driver.Risk, reason string) {
 		return driver.RiskUnknown, ""
 	case NearLimit(used, limit):
 		return driver.RiskHigh, fmt.Sprintf("%s, and its memory is %d%% full", setting, used*100/limit)
-	case cmp.Or(evictedErr, usedErr, limitErr) != nil:
+	case !evictedIsKnown, !usedIsKnown, !limitIsKnown:
 		return driver.RiskUnknown, ""
 	}
 	return driver.RiskLow, ""
@@ -63,41 +76,59 @@ func isFull(used, limit int64) bool {
 	return NearLimit(used, limit) && used+buffers >= limit/100*98
 }
 
-// Evicting returns nil unless a server is full and has evicted keys. field reads info, the output of INFO.
-func Evicting(info string, field func(name string) string) *State {
-	number := func(name string) int64 {
-		n, _ := strconv.ParseInt(field(name), 10, 64) // a missing field is no reason to refuse
-		return n
+// evictingFor is how long a server with an uncertain limit counts as full after it has evicted a key.
+const evictingFor = time.Minute
+
+// A Monitor follows the responses of one server to INFO.
+type Monitor struct {
+	evicted   int64 // the latest count of evicted keys
+	counted   bool  // whether there has been one
+	fullUntil lease.Instant
+}
+
+// Observe returns nil unless the server is full and has evicted keys.
+//
+// A hosted service may report no limit, or evict below the one that it reports. Such a server also counts
+// as full while its count of evicted keys rises. That takes two responses.
+func (m *Monitor) Observe(info redisinfo.Fields, now lease.Instant) *State {
+	evicted, counted := info.Number("evicted_keys")
+	used, _ := info.Number("used_memory") // a missing field is no reason to refuse
+	limit, limitIsKnown := Limit(info)
+	limitIsUncertain := !limitIsKnown || reserved(info) > 0
+	if limitIsUncertain && m.counted && evicted > m.evicted {
+		m.fullUntil = now.Add(evictingFor)
 	}
-	risk, reason := Assess(field)
-	if risk != driver.RiskHigh || number("evicted_keys") == 0 || !isFull(number("used_memory"), number("maxmemory")) {
+	m.evicted = evicted
+	m.counted = counted
+
+	risk, reason := Assess(info)
+	full := isFull(used, limit) || now < m.fullUntil
+	if risk != driver.RiskHigh || evicted == 0 || !full {
 		return nil
 	}
-	policy, candidates := field("maxmemory_policy"), 0
-	for line := range strings.Lines(info) {
-		var db, keys, volatile int
-		if _, err := fmt.Sscanf(line, "db%d:keys=%d,expires=%d", &db, &keys, &volatile); err != nil {
-			continue
-		}
-		if strings.HasPrefix(policy, "volatile-") {
-			keys = volatile
-		}
-		candidates += keys
+	usesLRU := strings.HasSuffix(info["maxmemory_policy"], "-lru")
+	return &State{Reason: reason, SparesLocks: usesLRU && candidates(info) >= enoughCandidates}
+}
+
+// candidates counts the keys that the server's policy may evict.
+func candidates(info redisinfo.Fields) (total int) {
+	part := "keys"
+	if strings.HasPrefix(info["maxmemory_policy"], "volatile-") {
+		part = "expires"
 	}
-	return &State{Reason: reason, SparesLocks: strings.HasSuffix(policy, "-lru") && candidates >= enoughCandidates}
+	for name := range info {
+		if redisinfo.Numbered(name, "db") {
+			n, _ := strconv.Atoi(info.Part(name, part)) // an invalid count is 0
+			total += n
+		}
+	}
+	return total
 }
 
 type acceptKey struct{}
 
-// Accept returns a context for a claim that an evicting server must not refuse, until end is called. A
-// hold inherits the values of its context, so the exception must end with the acquisition.
-func Accept(ctx context.Context) (_ context.Context, end func()) {
-	ended := new(atomic.Bool)
-	return context.WithValue(ctx, acceptKey{}, ended), func() { ended.Store(true) }
-}
+// Accept returns a context for a claim that an evicting server must not refuse.
+func Accept(ctx context.Context) context.Context { return context.WithValue(ctx, acceptKey{}, true) }
 
 // Accepted reports whether [Accept] applies to ctx.
-func Accepted(ctx context.Context) bool {
-	ended, ok := ctx.Value(acceptKey{}).(*atomic.Bool)
-	return ok && !ended.Load()
-}
+func Accepted(ctx context.Context) bool { return ctx.Value(acceptKey{}) != nil }

@@ -1,10 +1,14 @@
 package eviction
 
 import (
+	"maps"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/redisinfo"
+	"github.com/redlatch/redlatch/lease"
 )
 
 func TestAssess(t *testing.T) {
@@ -29,7 +33,7 @@ func TestAssess(t *testing.T) {
 		"malformed limit":        {"volatile-lru", "0", "1", "1gb", driver.RiskUnknown, ""},
 	} {
 		info := map[string]string{"maxmemory_policy": c.policy, "evicted_keys": c.evicted, "used_memory": c.used, "maxmemory": c.limit}
-		risk, reason := Assess(func(field string) string { return info[field] })
+		risk, reason := Assess(info)
 		if risk != c.risk || !strings.Contains(reason, c.reason) {
 			t.Errorf("%s: Assess = %d, %q; want %d, %q", name, risk, reason, c.risk, c.reason)
 		}
@@ -48,8 +52,40 @@ func TestServerWithFreeMemoryIsNotEvicting(t *testing.T) {
 		"very small, and half is free": {"7", "1000000", "2000000", false},
 	} {
 		info := map[string]string{"maxmemory_policy": "volatile-lru", "evicted_keys": c.evicted, "used_memory": c.used, "maxmemory": c.limit}
-		if got := Evicting("", func(field string) string { return info[field] }) != nil; got != c.evicting {
+		if got := new(Monitor).Observe(info, 0) != nil; got != c.evicting {
 			t.Errorf("%s: evicting = %t, want %t", name, got, c.evicting)
+		}
+	}
+}
+
+func TestHostedServerIsFullWhileItEvicts(t *testing.T) {
+	type reading struct {
+		at       time.Duration
+		evicted  string
+		evicting bool
+	}
+	azure := redisinfo.Fields{"maxmemory": "1000000000", "maxmemory_reservation": "100000000", "maxfragmentationmemory_reservation": "100000000"}
+	rising := []reading{{0, "7", false}, {time.Second, "8", true}, {time.Minute, "8", true}, {2 * time.Minute, "8", false}}
+	for _, c := range []struct {
+		name     string
+		limit    redisinfo.Fields
+		used     string
+		readings []reading
+	}{
+		{"no limit is reported", nil, "700000000", rising},
+		{"the count was reset", nil, "700000000", []reading{{0, "7", false}, {time.Second, "1", false}}},
+		{"the first count is old", nil, "700000000", []reading{{0, "", false}, {time.Second, "7", false}}},
+		{"at the limit without its reservations", azure, "799000000", []reading{{0, "7", true}}},
+		{"below that limit", azure, "700000000", rising},
+		{"an exact limit has been raised", redisinfo.Fields{"maxmemory": "1000000000"}, "700000000", []reading{{0, "7", false}, {time.Second, "8", false}}},
+	} {
+		var m Monitor
+		for _, r := range c.readings {
+			info := redisinfo.Fields{"maxmemory_policy": "volatile-lru", "evicted_keys": r.evicted, "used_memory": c.used}
+			maps.Copy(info, c.limit)
+			if got := m.Observe(info, lease.Instant(r.at)) != nil; got != r.evicting {
+				t.Errorf("%s: after %v, evicting = %t, want %t", c.name, r.at, got, r.evicting)
+			}
 		}
 	}
 }

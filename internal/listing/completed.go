@@ -16,12 +16,18 @@ const (
 	AbandonedMark = "yes"  // the lease lasts for the whole window
 	SealedMark    = "seal" // a seal replaces the lease
 
+	// CacheLabel is the key in [lease.Owner].Labels that identifies the fill of a cache.
+	CacheLabel = "once.Cache"
+
 	// JobRoot occurs in the names under which pauses, histories and audit events are stored.
 	JobRoot = "~redlatch/"
 )
 
 // IsMark reports whether o is the owner of a mark.
 func IsMark(o lease.Owner) bool { return o.Labels[MarkLabel] != "" }
+
+// IsCacheFill reports whether o fills a cache. Losing its lock or its seal only repeats a load.
+func IsCacheFill(o lease.Owner) bool { return o.Labels[CacheLabel] != "" }
 
 // IsAbandoned reports whether o is the owner of a mark that its process does not renew or seal. A
 // store need not remember such a hold.

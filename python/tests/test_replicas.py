@@ -1,5 +1,7 @@
 """The options of a Redis client, and the wait for a replica."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 import redlatch
@@ -46,6 +48,34 @@ def test_converted_lock_waits_for_a_replica_unless_it_opts_out(master, name):
 
     with pytest.raises(redis.RedisError, match="replicas=0"):
         adopt(master, renew="with").lock(name, timeout=60).acquire(blocking=False)
+
+
+def test_cache_fill_needs_no_replica(master, name):
+    with redlatch.Client(master) as client:
+        loads = []
+
+        @client.cached(name, keep=60, cache=master)
+        def load():
+            loads.append(1)
+            return 7
+
+        assert (load(), load(), loads) == (7, 7, [1])
+    assert "cmdstat_wait" not in master.info("commandstats")
+
+
+@pytest.mark.proof
+def test_duplicate_of_an_unconfirmed_mark_is_not_refused(master, name):
+    def deliver(client):
+        with pytest.raises(redlatch.Unavailable):
+            client.mark(name, every=3600)
+
+    with redlatch.Client(master) as first, redlatch.Client(master) as second:
+        with ThreadPoolExecutor(3) as pool:
+            deliveries = [pool.submit(deliver, first)]
+            until(lambda: master.keys(f"lock:{name}*"))
+            deliveries += [pool.submit(deliver, client) for client in (first, second)]
+            for delivery in deliveries:
+                delivery.result()
 
 
 def test_denied_confirmation_does_not_end_the_conversion(private_redis_url, name):
@@ -126,7 +156,7 @@ def test_confirmation_is_repeated_if_the_agent_fails(private_redis_url, name, mo
 @pytest.mark.parametrize(
     ("call", "keys"), [("owned", "*"), ("reacquire", "*"), ("extend", "*"), ("owned", "app:*")]
 )
-def test_converted_lock_is_not_confirmed_by_a_master_alone(master, name, call, keys):
+def test_converted_lock_needs_only_a_required_replica(master, name, call, keys):
     import redis
 
     from redlatch.redis_py import adopt
@@ -136,10 +166,14 @@ def test_converted_lock_is_not_confirmed_by_a_master_alone(master, name, call, k
     lock = adopt(master, renew=False, replicas=0).lock(f"app:{name}", timeout=60)
     assert lock.acquire() and getattr(lock, call)(*arguments)
 
-    waiting = adopt(master, renew=False).lock(lock.name, timeout=60)
-    waiting.local.token = lock.local.token
-    with pytest.raises(redis.ConnectionError, match=r":7001 .* replicas=0"):
-        getattr(waiting, call)(*arguments)
+    default = adopt(master, renew=False).lock(lock.name, timeout=60)
+    default.local.token = lock.local.token
+    assert getattr(default, call)(*arguments)
+
+    strict = adopt(master, renew=False, replicas=1).lock(lock.name, timeout=60)
+    strict.local.token = lock.local.token
+    with pytest.raises(redis.ConnectionError, match="only 0 of 1 required replicas"):
+        getattr(strict, call)(*arguments)
 
 
 @pytest.mark.parametrize(

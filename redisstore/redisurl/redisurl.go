@@ -31,7 +31,7 @@ func open(_ context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, er
 	budget := budgetFor(u)
 	options := redisstore.Options{
 		Prefix: u.Prefix, NoPrefix: u.HasPrefix && u.Prefix == "", KeyTemplate: u.KeyTemplate,
-		Replicas: u.Replicas, KnownReplicas: c.known, Sentinels: c.sentinels, Service: u.Service, AcceptEviction: u.AcceptEviction,
+		Replicas: u.Replicas, Sentinels: c.sentinels, Service: u.Service, AcceptEviction: u.AcceptEviction,
 		Poll: budget.poll, SlotSubscriptions: budget.slotSubscriptions, NoRestore: u.NoRestore,
 	}
 	o.Configure(&options)

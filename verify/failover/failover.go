@@ -89,8 +89,7 @@ func (p party) close() {
 func (sc *scenario) party(client redis.UniversalClient) (party, error) {
 	o := redisstore.Options{Replicas: redisstore.NoReplicas}
 	if sc.Strict {
-		o.Replicas = redisstore.AllReplicas
-		o.KnownReplicas = func(context.Context) (int, error) { return len(sc.servers.Nodes) - 1, nil }
+		o.Replicas = len(sc.servers.Nodes) - 1
 	}
 	store, err := redisstore.New(client, o)
 	if err != nil {

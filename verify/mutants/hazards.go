@@ -50,8 +50,8 @@ var hazardMutants = []Mutant{
 	// the alternative.
 	{
 		Name: "an acquisition succeeds with too few replicas",
-		File: "redisstore/internal/protocol/replicas.go", Func: "Replicas.confirm",
-		Old: "need == 0 || have < need {", New: "need == 0 {",
+		File: "redisstore/rule.go", Func: "write.checkMinimum",
+		Old: "need > 0 && w.acks >= need:", New: "need > 0:",
 		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge|TestReplicasOptionWithoutReplicas|TestDisconnectedReplicasAreRequired",
 	},
 

@@ -35,7 +35,7 @@ var restartMutants = []Mutant{
 	{
 		Name: "a restore undoes a flush",
 		File: "redisstore/restore.go", Func: "Store.restore",
-		Old: " || deletedKeys.MatchString(info.Val())", New: "",
+		Old: " || hasDeletedKeys(fields)", New: "",
 		Dir: "redisstore", Run: "TestLockIsNotRestored",
 	},
 	{

@@ -44,8 +44,7 @@ func openSentinels(p Place) (driver.Store, func() error, error) {
 	c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: servertest.Service, SentinelAddrs: strings.Split(p.At, ",")})
 	p.instrument(c)
 	options := p.redisOptions()
-	options.Replicas = redisstore.AllReplicas
-	options.KnownReplicas = func(context.Context) (int, error) { return 2, nil }
+	options.Replicas = 2 // all of them
 	store, err := redisstore.New(c, options)
 	if err != nil {
 		return nil, nil, err

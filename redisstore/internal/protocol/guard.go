@@ -12,10 +12,11 @@ import (
 type Write uint8
 
 const (
-	Grant     Write = iota // it may acquire a lock
-	Extension              // it renews locks
-	Record                 // it seals or breaks a lock
-	Release                // it only frees a lock
+	Grant      Write = iota // it may acquire a lock
+	Extension               // it renews locks
+	Record                  // it seals or breaks a lock
+	Release                 // it only frees a lock
+	Expendable              // it withdraws a claim, or belongs to the fill of a cache
 )
 
 // A Guard returns the check for a write to the server of a lock key, or nil if that write needs none.
@@ -56,29 +57,33 @@ func (r Receipt) Confirmed() error {
 	return r()
 }
 
-// ErrRepeat is the result of a Receipt whose Check proved to be insufficient. The next Check is stricter.
-var ErrRepeat = errors.New("the master's replicas have changed, so none has confirmed the write")
+// ErrRepeat reports a write whose Check did not suffice, because the server's state had changed. The Check
+// of a repeated write reflects that state.
+var ErrRepeat = errors.New("the master's state changed before a replica had confirmed the write")
 
-// maxReplicaWait is the longest timeout of WAIT.
-const maxReplicaWait = time.Second
+// MaxWait is the longest timeout of WAIT.
+const MaxWait = time.Second
 
-// QueueWait queues a WAIT for n replicas. readTimeout applies if client is a borrowed connection, which
-// does not expose its own.
+// A Wait is a queued WAIT.
+type Wait struct {
+	*redis.IntCmd
+
+	Timeout time.Duration
+}
+
+// QueueWait queues a WAIT for n replicas, which lasts at most timeout.
 //
-// The timeout of WAIT is shorter than the deadline and the read timeout, so that missing replicas do not
-// look like an unresponsive server. It is never 0, which means forever.
-func QueueWait(ctx context.Context, pipe redis.Pipeliner, client Conn, n int, readTimeout time.Duration) *redis.IntCmd {
-	timeout := maxReplicaWait
-	if node, ok := client.(*redis.Client); ok {
-		readTimeout = node.Options().ReadTimeout
-	}
+// It also ends before the deadline and before the read timeout, so that missing replicas do not
+// look like an unresponsive server. Its timeout is never 0, which means forever.
+func QueueWait(ctx context.Context, pipe redis.Pipeliner, n int, timeout, readTimeout time.Duration) *Wait {
 	if readTimeout > 0 {
 		timeout = min(timeout, readTimeout/2)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline)*3/4) // leaves a quarter of the time for the response
 	}
-	cmd := redis.NewIntCmd(ctx, "wait", n, max(timeout.Milliseconds(), 1))
+	timeout = max(timeout.Truncate(time.Millisecond), time.Millisecond)
+	cmd := redis.NewIntCmd(ctx, "wait", n, timeout.Milliseconds())
 	_ = pipe.Process(ctx, cmd) // the command records any error
-	return cmd
+	return &Wait{IntCmd: cmd, Timeout: timeout}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/listing"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -191,6 +192,15 @@ func (r Reply) Foreign() bool {
 	}
 	_, err := lease.ParseToken(tokenOf(r.Value))
 	return err != nil || r.Left < 0
+}
+
+// refusedByMark reports whether a join failed because a mark holds the name.
+func (r Reply) refusedByMark() bool {
+	if r.State != "busy" || !r.Taken {
+		return false
+	}
+	holder, err := parseHolder(r.Value)
+	return err == nil && listing.IsMark(holder.Owner)
 }
 
 // parseHolder parses a lock key's value. A newer release's value is an error, so that it is not

@@ -7,14 +7,13 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/hangup"
+	"github.com/redlatch/redlatch/internal/redisinfo"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore"
 )
@@ -78,6 +77,7 @@ type Facts struct {
 	ScriptsOverlap bool  // tested only on Garnet
 	Transactions   error
 	Wait           error // why WAIT fails
+	Acknowledged   int64 // how many replicas responded to it, if INFO hides them
 
 	PubSub       pubsub
 	Sentinels    int64 // subscribers of the Sentinels' hello channel
@@ -88,12 +88,9 @@ type Facts struct {
 }
 
 // fields holds the results of INFO or CONFIG GET.
-type fields map[string]string
+type fields redisinfo.Fields
 
-func (f fields) number(key string) (n int64, known bool) {
-	n, err := strconv.ParseInt(f[key], 10, 64)
-	return n, err == nil
-}
+func (f fields) number(key string) (n int64, known bool) { return redisinfo.Fields(f).Number(key) }
 
 // first returns the value of the first key that is present.
 func (f fields) first(keys ...string) (value string, known bool) {
@@ -106,15 +103,7 @@ func (f fields) first(keys ...string) (value string, known bool) {
 	return "", false
 }
 
-func parseInfo(text string) fields {
-	f := make(fields)
-	for line := range strings.Lines(text) {
-		if key, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), ":"); ok {
-			f[key] = value
-		}
-	}
-	return f
-}
+func parseInfo(text string) fields { return fields(redisinfo.Parse(text)) }
 
 const (
 	reachTimeout  = lease.CallTimeout
@@ -140,7 +129,7 @@ func Gather(ctx context.Context, s Server) *Facts {
 	}
 	configErr := f.config(ctx, s.Client)
 	f.methods(ctx, s.Client, s.Rights)
-	f.Wait = s.Client.Do(ctx, "wait", 0, 1).Err()
+	f.wait(ctx, s.Client)
 	f.Grants = gatherGrants(ctx, s.Client, s.Rights)
 	f.Grants.Managed = f.Grants.Managed || disabled(configErr)
 	if !s.Requirements.Cluster { // one master serves only some names; see Lock and Shards
@@ -190,6 +179,15 @@ func (f *Facts) info(ctx context.Context, c *redis.Client) {
 		return
 	}
 	f.Info = parseInfo(text)
+}
+
+// wait checks whether WAIT works. If INFO hides the replicas, it looks for one as the store does.
+func (f *Facts) wait(ctx context.Context, c *redis.Client) {
+	replicas := 0
+	if f.InfoErr == nil && redisinfo.Fields(f.Info).Replication().Hidden {
+		replicas = 1
+	}
+	f.Acknowledged, f.Wait = c.Do(ctx, "wait", replicas, redisinfo.ProbeTimeout.Milliseconds()).Int64()
 }
 
 // settings are read one at a time: CONFIG GET takes several only since Redis 7, and CONFIG GET *

@@ -49,7 +49,7 @@ func ttlFix(ttl time.Duration) string {
 	return fmt.Sprintf("set ttl=%.0fs in the URL, and use no shorter --ttl", ttl.Seconds())
 }
 
-// requiresReplicas reports whether the URL replaces the default rule with a number of replicas.
+// requiresReplicas reports whether the URL sets a minimum number of replicas.
 func (t Requirements) requiresReplicas() bool {
 	return t.Replicas > 0 || t.Replicas == redisstore.AllReplicas
 }

@@ -1,0 +1,321 @@
+package redisstore
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/redisinfo"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
+)
+
+// ruleNow is the time of each decision in this file.
+const ruleNow = lease.Instant(time.Hour)
+
+func ago(d time.Duration) lease.Instant { return ruleNow.Add(-d) }
+
+// responses are those on which a decision depends.
+type responses struct {
+	write
+
+	sentinels []*sentinelView // those that respond
+	nodes     string          // CLUSTER NODES
+}
+
+// A sentinelView has the responses of one Sentinel.
+type sentinelView struct {
+	master           map[string]string
+	replicas, others []map[string]string
+}
+
+func seen(run string) map[string]string {
+	return map[string]string{
+		"runid": run, "name": run, "ip": run, "port": "6379", "master-link-status": "ok", "role-reported-time": "60000",
+		"last-ok-ping-reply": "100", "last-hello-message": "100", "down-after-milliseconds": "30000",
+	}
+}
+
+// healthyResponses returns those of a master whose replica has acknowledged a write.
+func healthyResponses(where topology, purpose protocol.Write) *responses {
+	r := &responses{write: write{purpose: purpose, topology: where, asksSentinels: where == withSentinel}}
+	r.master = masterState{seenAt: ago(time.Minute), surveyed: true, run: "master", started: ago(10 * time.Minute), mostReplicas: 1}
+	r.master.ID = "history"
+	r.master.Replicas = []redisinfo.Replica{{Addr: "replica:6379", Online: true, Working: true}}
+	if r.needsReplica() {
+		r.awaited, r.acks = 1, 1
+	}
+	for range 3 {
+		r.sentinels = append(r.sentinels, &sentinelView{
+			master: seen("master"), replicas: []map[string]string{seen("replica")}, others: []map[string]string{seen("s2"), seen("s3")},
+		})
+	}
+	clusterSees(100*time.Millisecond, "slave")(r)
+	return r
+}
+
+func (r *responses) decide() error {
+	var o opinion
+	switch {
+	case !r.needsOpinion():
+	case r.topology == onCluster:
+		o = clusterOpinion(r.nodes, clusterClock, ruleNow)
+	default:
+		var reports []sentinelReport
+		for _, s := range r.sentinels {
+			reports = append(reports, newSentinelReport(s.master, s.replicas, s.others, ruleNow))
+		}
+		o = vote(reports, 3, r.write, ruleNow)
+	}
+	o.askedAt = ruleNow
+	return r.judge(o)
+}
+
+// A change alters healthy responses.
+type change = func(*responses)
+
+// silentFor makes WAIT time out after a second, and reports that lag.
+func silentFor(lag time.Duration) change {
+	return func(r *responses) {
+		r.acks, r.appliedBy = 0, ago(time.Second)
+		r.master.Replicas[0].Lag = lag
+	}
+}
+
+func replicaLeft(since time.Duration) change {
+	return func(r *responses) {
+		r.awaited, r.acks = 0, 0
+		r.master.Replicas, r.master.leftAt = nil, ago(since)
+	}
+}
+
+// newProcess makes the Store see a master without replicas for the first time.
+func newProcess(r *responses) {
+	r.awaited, r.acks = 0, 0
+	r.master.Replicas, r.master.seenAt = nil, ruleNow
+}
+
+func respond(n int) change { return func(r *responses) { r.sentinels = r.sentinels[:n] } }
+
+// firstSentinels changes the views of n Sentinels.
+func firstSentinels(n int, alter func(*sentinelView)) change {
+	return func(r *responses) {
+		for _, s := range r.sentinels[:n] {
+			alter(s)
+		}
+	}
+}
+
+func promotes(s *sentinelView)      { s.replicas[0]["flags"] = "slave,promoted" }
+func seesFailure(s *sentinelView)   { s.replicas[0]["flags"] = "slave,s_down" }
+func knowsTwo(s *sentinelView)      { s.replicas = append(s.replicas, seen("second")) }
+func lacksIdentity(s *sentinelView) { s.master["runid"] = "" }
+
+func othersReport(field, ms string) func(*sentinelView) {
+	return func(s *sentinelView) {
+		for _, other := range s.others {
+			other[field] = ms
+		}
+	}
+}
+
+func masterReplied(ms string) func(*sentinelView) {
+	return func(s *sentinelView) { s.master["last-ok-ping-reply"] = ms }
+}
+
+var clusterClock = time.Unix(1_800_000_000, 0)
+
+// clusterSees sets when the master last heard from one of two other masters, and its replica's flags.
+func clusterSees(contact time.Duration, flags string) change {
+	return func(r *responses) {
+		recent, pong := clusterClock.UnixMilli(), clusterClock.Add(-contact).UnixMilli()
+		r.nodes = fmt.Sprintf("a h:1@2 myself,master - 0 %d 1 connected 0-5000\n", recent) +
+			fmt.Sprintf("b h:3@4 master - 0 %d 2 connected 5001-10000\n", pong) +
+			"c h:5@6 master - 0 0 3 connected 10001-16383\n" +
+			fmt.Sprintf("d h:7@8 %s a 0 %d 1 connected\n", flags, pong) +
+			fmt.Sprintf("e h:9@10 slave b 0 %d 2 connected\n", recent) // it has no vote
+	}
+}
+
+// minimum sets Options.Replicas, and how many replicas were awaited and have acknowledged the write.
+func minimum(replicas, awaited, acks int) change {
+	return func(r *responses) {
+		r.minimum = replicas
+		if r.needsReplica() {
+			r.awaited, r.acks = awaited, acks
+		}
+	}
+}
+
+func TestWhetherAWriteCounts(t *testing.T) {
+	t.Parallel()
+	const second = time.Second
+	const all = "grant record renewal release fill"
+	purposes := []protocol.Write{protocol.Grant, protocol.Record, protocol.Extension, protocol.Release, protocol.Expendable}
+	type changes = []change
+	for _, c := range []struct {
+		name     string
+		topology topology
+		changes  changes
+		fail     string // the writes that do not count
+		because  string // a part of their error
+	}{
+		{"an acknowledgment", behindOneAddress, nil, "", ""},
+		{"a silent replica", behindOneAddress, changes{silentFor(second)}, "grant record", "replica:6379 does not acknowledge"},
+		{"a replica has left", behindOneAddress, changes{replicaLeft(0)}, "", ""},
+		{"a minimum is met", behindOneAddress, changes{minimum(2, 2, 2)}, "", ""},
+		{"a minimum is missed", behindOneAddress, changes{minimum(2, 2, 1)}, "grant record renewal release", "only 1 of 2"},
+		{"all, and one has left", behindOneAddress, changes{replicaLeft(0), minimum(AllReplicas, 1, 0)}, "grant record renewal release", "only 0 of 1"},
+
+		{"an acknowledgment", withSentinel, nil, "", ""},
+		{"one Sentinel promotes a replica", withSentinel, changes{firstSentinels(1, promotes)}, all, "another master"},
+		{"the same with a minimum", withSentinel, changes{firstSentinels(1, promotes), minimum(1, 1, 1)}, all, "another master"},
+		{"the master is listed as a replica", withSentinel, changes{firstSentinels(1, func(s *sentinelView) {
+			s.master["runid"], s.replicas[0] = "", seen("master")
+		})}, all, "another master"},
+		{"an isolated Sentinel names another master", withSentinel, changes{
+			firstSentinels(1, promotes), firstSentinels(1, othersReport("last-ok-ping-reply", "9000")),
+		}, "", ""},
+		{"only that Sentinel responds", withSentinel, changes{
+			respond(1), firstSentinels(1, promotes), firstSentinels(1, othersReport("last-ok-ping-reply", "9000")),
+		}, "grant record renewal", "cut off"},
+		{"no Sentinel has a run ID", withSentinel, changes{firstSentinels(3, lacksIdentity)}, "", ""},
+		{"an uptime is needed to excuse another run ID", withSentinel, changes{
+			func(r *responses) { r.master.run, r.master.started = "other", 0 },
+			firstSentinels(3, func(s *sentinelView) { s.master["info-refresh"] = "9000000" }),
+		}, all, "another master"},
+
+		{"a replica has left, and all respond", withSentinel, changes{replicaLeft(0)}, "", ""},
+		{"a replica has left, and one is missing", withSentinel, changes{replicaLeft(second), respond(2)}, "grant record release fill", "just left"},
+		{"the same, later", withSentinel, changes{replicaLeft(3 * second), respond(2)}, "", ""},
+		{"a new process misses a replica and a Sentinel", withSentinel, changes{newProcess, respond(2)}, "grant record", "just left"},
+		{"a new process misses only a replica", withSentinel, changes{newProcess}, "", ""},
+		{"a replica has left, and none responds", withSentinel, changes{replicaLeft(second), respond(0)}, all, "just left"},
+		{"the same, later", withSentinel, changes{replicaLeft(5 * second), respond(0)}, "grant record renewal", "just left"},
+		{"the same, after a query", withSentinel, changes{
+			replicaLeft(5 * second), respond(0), func(r *responses) { r.afterQuery = true },
+		}, "grant record", "just left"},
+		{"the same, after the demotion", withSentinel, changes{replicaLeft(14 * second), respond(0)}, "", ""},
+		{"a Sentinel is cut off with the master", withSentinel, changes{
+			replicaLeft(time.Minute), respond(1), firstSentinels(1, othersReport("last-ok-ping-reply", "9000")),
+		}, "grant record renewal", "cut off"},
+		{"it reaches the others, but has no news", withSentinel, changes{
+			replicaLeft(time.Minute), respond(1), firstSentinels(1, othersReport("last-hello-message", "9000")),
+		}, "grant record renewal", "cut off"},
+		{"the Sentinels cannot reach the master", withSentinel, changes{
+			replicaLeft(time.Minute), firstSentinels(3, masterReplied("9000")),
+		}, "grant record renewal", "cut off"},
+
+		{"a silent replica", withSentinel, changes{silentFor(second)}, "grant record", "does not acknowledge"},
+		{"one Sentinel reports it as failed", withSentinel, changes{silentFor(second), firstSentinels(1, seesFailure)}, "grant record", "does not acknowledge"},
+		{"two report it as failed", withSentinel, changes{silentFor(second), firstSentinels(2, seesFailure)}, "", ""},
+		{"silence, and no Sentinel responds", withSentinel, changes{silentFor(9 * second), respond(0)}, "grant record renewal", "does not acknowledge"},
+		{"a Sentinel has just been cut off with the master", withSentinel, changes{
+			silentFor(second), respond(1), firstSentinels(1, othersReport("last-ok-ping-reply", "1500")),
+		}, "grant record renewal", "does not acknowledge"},
+		{"the master has just been cut off", withSentinel, changes{
+			silentFor(second), firstSentinels(3, masterReplied("1500")),
+		}, "grant record renewal", "does not acknowledge"},
+		{"the replica fell silent before that reply", withSentinel, changes{
+			silentFor(9 * second), firstSentinels(3, masterReplied("1500")),
+		}, "grant record", "does not acknowledge"},
+
+		{"all replicas", withSentinel, changes{minimum(AllReplicas, 1, 1)}, "", ""},
+		{"all, and a Sentinel knows another", withSentinel, changes{
+			minimum(AllReplicas, 2, 1), firstSentinels(1, knowsTwo),
+		}, "grant record renewal release", "SENTINEL RESET"},
+		{"all, and that one was not awaited", withSentinel, changes{
+			minimum(AllReplicas, 1, 1), firstSentinels(1, knowsTwo),
+		}, "grant record renewal release", protocol.ErrRepeat.Error()},
+		{"all, and no Sentinel has responded", withSentinel, changes{minimum(AllReplicas, 1, 1), respond(0)}, "grant record renewal release", "no Sentinel lists"},
+
+		{"an acknowledgment", onCluster, nil, "", ""},
+		{"a silent replica", onCluster, changes{silentFor(second)}, "grant record", "does not acknowledge"},
+		{"it has failed", onCluster, changes{silentFor(second), clusterSees(0, "slave,fail")}, "", ""},
+		{"the master has just been cut off", onCluster, changes{silentFor(second), clusterSees(second, "slave")}, "grant record renewal", "does not acknowledge"},
+		{"it was cut off earlier", onCluster, changes{silentFor(9 * second), clusterSees(8*second, "slave,fail?")}, "grant record renewal", "does not acknowledge"},
+		{"the replica fell silent before a contact", onCluster, changes{silentFor(9 * second), clusterSees(4*second, "slave")}, "grant record", "does not acknowledge"},
+		{"no nodes are listed", onCluster, changes{silentFor(9 * second), func(r *responses) { r.nodes = "" }}, "grant record renewal", "does not acknowledge"},
+	} {
+		var failed []string
+		for i, kind := range strings.Fields(all) {
+			r := healthyResponses(c.topology, purposes[i])
+			for _, alter := range c.changes {
+				alter(r)
+			}
+			err := r.decide()
+			if err == nil {
+				continue
+			}
+			failed = append(failed, kind)
+			if !strings.Contains(err.Error(), c.because) {
+				t.Errorf("topology %d, %s: the %s failed with %q, want %q", c.topology, c.name, kind, err, c.because)
+			}
+		}
+		if got := strings.Join(failed, " "); got != c.fail {
+			t.Errorf("topology %d, %s: %q failed, want %q", c.topology, c.name, got, c.fail)
+		}
+	}
+}
+
+func TestRecoveredReplicaIsAwaitedAgain(t *testing.T) {
+	t.Parallel()
+	r := healthyResponses(withSentinel, protocol.Grant)
+	r.awaited, r.acks = 0, 0
+	if err := r.decide(); !errors.Is(err, protocol.ErrRepeat) {
+		t.Errorf("a grant without WAIT: %v, want %v", err, protocol.ErrRepeat)
+	}
+}
+
+func TestWhenAnOpinionIsRequestedAgain(t *testing.T) {
+	t.Parallel()
+	unchanged := func(*responses) {}
+	for _, c := range []struct {
+		name     string
+		purpose  protocol.Write
+		change   change
+		standing standing
+		life     time.Duration
+	}{
+		{"an approval", protocol.Grant, unchanged, approved, time.Minute}, // since the master was first seen
+		{"an approval of a release", protocol.Release, unchanged, approved, time.Minute},
+		{"a replica has left", protocol.Release, replicaLeft(100 * time.Millisecond), approved, 100 * time.Millisecond},
+		{"without replicas", protocol.Grant, replicaLeft(time.Minute), approved, approvalLife},
+		{"a silent replica", protocol.Extension, silentFor(0), approved, objectionLife},
+		{"an objection", protocol.Grant, unchanged, replaced, objectionLife},
+		{"a count of all replicas", protocol.Grant, minimum(AllReplicas, 1, 1), approved, countLife},
+	} {
+		r := healthyResponses(withSentinel, c.purpose)
+		c.change(r)
+		coversAt := func(age time.Duration) bool {
+			return r.isCoveredBy(opinion{askedAt: ago(age), history: r.master.ID, standing: c.standing}, ruleNow)
+		}
+		if !coversAt(c.life-time.Millisecond) || coversAt(c.life+time.Millisecond) {
+			t.Errorf("%s: the opinion does not last for %v", c.name, c.life)
+		}
+		if r.isCoveredBy(opinion{askedAt: ruleNow, history: "another", standing: c.standing}, ruleNow) {
+			t.Errorf("%s: the opinion on another master covers the write", c.name)
+		}
+	}
+}
+
+func TestProbeIsRepeatedSoonerAfterAnAcknowledgment(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name     string
+		before   probe
+		interval time.Duration
+	}{
+		{"no replica has ever responded", probe{}, time.Minute},
+		{"one has just responded", probe{}.after(true, ruleNow), time.Second},
+		{"one responded recently", probe{}.after(true, ago(8*time.Second)), 8 * time.Second},
+		{"one responded long ago", probe{}.after(true, ago(10*time.Minute)), time.Minute},
+	} {
+		p := c.before.after(false, ruleNow)
+		if p.foundReplica() || p.isDue(ruleNow.Add(c.interval-1)) || !p.isDue(ruleNow.Add(c.interval)) {
+			t.Errorf("%s: the probe is %+v, want the next one after %v", c.name, p, c.interval)
+		}
+	}
+}
