@@ -22,16 +22,18 @@ func (r *checkRequest) start(ctx context.Context, s *session, c call) error {
 	wait := r.Wait.Duration
 	switch wait {
 	case 0:
-		c.respond(h.status(c))
-		return nil
+		if status, err := h.status(c); err == nil {
+			c.respond(status, nil)
+			return nil
+		}
 	case Forever:
 		wait = maxDuration
 	}
 	return c.respondAsync(func() (response, error) {
-		ctx, cancel := h.held.Load().ContextWith(ctx)
+		whileHeld, cancel := h.held.Load().ContextWith(ctx)
 		defer cancel()
-		elapsed.Pause(ctx, wait)
-		return h.status(c)
+		elapsed.Pause(whileHeld, wait)
+		return h.statusWithStopTime(ctx, c)
 	})
 }
 
@@ -51,12 +53,15 @@ func (r *renewRequest) start(ctx context.Context, s *session, c call) error {
 		if err := h.renew(ctx, r.TTL.Duration); err != nil {
 			return response{}, err
 		}
-		return h.status(c)
+		return h.statusWithStopTime(ctx, c)
 	})
 }
 
 // renew extends the lease of each lock. It leaves a loss for status to report.
 func (h *hold) renew(ctx context.Context, ttl time.Duration) error {
+	if ttl > 0 {
+		ttl = max(ttl, h.shortestRenewal)
+	}
 	for _, held := range append(h.multi.others(), h.held.Load()) {
 		if err := held.Renew(context.WithoutCancel(ctx), ttl); err != nil && held.Valid() {
 			return err
@@ -78,6 +83,7 @@ func (s *session) findGranted(id uint64) (*hold, error) {
 
 func (h *hold) status(c call) (response, error) {
 	g := h.grant(c)
+	g.MarginMS = h.options.StopMargin.Milliseconds()
 	if err := h.multi.loss(); err != nil {
 		return response{}, err
 	}
