@@ -10,11 +10,12 @@ from collections.abc import Callable
 import redlatch
 from redlatch import _protocol
 from redlatch._agent import _blocking
+from redlatch._stopping import _tracing
 
 LONG = 3600  # seconds; longer than any test, so nothing passes because a lease expired
 
 # With this code, a holder continues after a loss, as one does that has not learned of it yet.
-NO_INTERRUPTS = "import redlatch; redlatch._stopping._interrupt.Interrupter.fire = lambda _: None"
+NO_INTERRUPTS = "import redlatch; redlatch._stopping._interrupt.Interrupter.fire = lambda *_: None"
 
 WINDOWS = sys.platform == "win32"
 KILLED = 137 if WINDOWS else -signal.SIGKILL  # the status after on_lost="kill"
@@ -117,3 +118,16 @@ def lose(held: redlatch.Held) -> None:
     request = _protocol.request("renew", hold=held._hold.id)
     response = _blocking.run(held._hold.agent.call(_blocking.BlockingConnection, request))
     assert "error" in response
+
+
+def wait_until_traced(held: redlatch.Held, repetitions: int = 3) -> None:
+    """Wait until redlatch has tried several times to stop a lost block, or the block has ended."""
+
+    def selections() -> list[object]:
+        return list(_tracing._watches.copy().values())
+
+    until(lambda: held._hold.loss)
+    for _ in range(repetitions):
+        earlier = selections()  # each repetition replaces its selection
+        while not held._hold.ended and not {*map(id, selections())} - {*map(id, earlier)}:
+            time.sleep(0.001)

@@ -280,7 +280,7 @@ def test_signals_slow_down_only_while_they_are_not_handled(agent, is_handled, pa
     def send(handler, interrupter):
         times.append(agent.elapsed)
         if is_handled:
-            with contextlib.suppress(_interrupt.Interrupted):
+            with contextlib.suppress(KeyboardInterrupt):
                 interrupter.on_signal(block)
         interrupter.finished = len(times) == 8
 

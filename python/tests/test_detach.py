@@ -48,7 +48,7 @@ def test_rejected_detach_keeps_the_lock():
             with pytest.raises(ValueError, match="single lock"):
                 held.detach()
             held.check()
-    with redlatch.lock("y") as held:
+    with redlatch.lock("y", margin=1) as held:
         with pytest.raises(ValueError, match="StopMargin"):
             held.detach(ttl=0.5)
         with redlatch.lock("y", reentrant=True), pytest.raises(ValueError, match="reentrant"):

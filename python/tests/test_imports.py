@@ -31,7 +31,7 @@ PERMITTED = {
     "_agent": {"_system", "_events"},
     "_stopping": {"_system"},
     "_holds": {"_system", "_events", "_agent", "_names", "_stopping"},
-    "_cache": {"_system", "_events", "_agent", "_names", "_holds"},
+    "_cache": {"_system", "_events", "_agent", "_names", "_holds", "_stopping"},
     "redis_py": {"_system", "_agent", "_holds"},
     "testing": {"_agent"},
     "_client": {"_events", "_agent", "_holds", "_cache"},

@@ -15,7 +15,7 @@ from redlatch._stopping._cancel import Canceller
 from redlatch._stopping._interrupt import Interrupter
 from support import LONG, lose, until
 
-PROGRAM = Path(__file__).parent / "blocks/interrupts.py"
+PROGRAMS = Path(__file__).parent / "blocks"
 ROOT = Path(__file__).parents[2]
 
 
@@ -28,6 +28,11 @@ def work(held):
 def in_block(block):
     with block as held:
         work(held)
+
+
+def in_mutex():
+    with (mutex := redlatch.mutex("x", ttl=LONG)):
+        work(mutex.held)
 
 
 def lead_twice():
@@ -49,6 +54,7 @@ FORMS = {
     "once": lambda: in_block(redlatch.once("x", every=LONG, ttl=LONG)),
     "decorator": lambda: redlatch.lock("x", max_hold=0.05)(until)(lambda: False),
     "elect": lead_twice,
+    "mutex": in_mutex,
 }
 
 
@@ -88,7 +94,7 @@ def test_only_the_greenlet_of_the_block_is_interrupted(start):
 
         def holder(name):
             try:
-                with redlatch.lock(name, max_hold=0.05):
+                with redlatch.lock(name, max_hold=0.05, margin=0):
                     time.sleep(LONG)
             except redlatch.LockLost:
                 return "lost"
@@ -104,7 +110,7 @@ def stopped(monkeypatch):
     """The blocks that redlatch has begun to stop."""
     blocks = []
     for kind in Interrupter, Canceller:
-        monkeypatch.setattr(kind, "fire", lambda stopper: blocks.append(stopper))
+        monkeypatch.setattr(kind, "fire", lambda stopper, _: blocks.append(stopper))
     return blocks
 
 
@@ -140,10 +146,16 @@ def test_asynchronous_block_continues_only_with_warn(on_lost, is_stopped, stoppe
     assert bool(stopped) == is_stopped
 
 
-def test_mutex_is_not_interrupted(stopped):
-    with pytest.raises(redlatch.LockLost), (mutex := redlatch.mutex("x", ttl=LONG)):
-        watch_for_loss(mutex.held).wait()
+def test_mutex_is_stopped_only_in_a_with_statement(stopped):
+    mutex = redlatch.mutex("x", ttl=LONG)
+    mutex.acquire()
+    watch_for_loss(mutex.held).wait()
+    with pytest.raises(redlatch.LockLost):
+        mutex.release()
     assert not stopped
+    with pytest.raises(redlatch.LockLost), mutex:
+        watch_for_loss(mutex.held).wait()
+    assert stopped
 
 
 def test_program_exits_quietly_while_a_lost_block_is_suspended(start):
@@ -162,7 +174,11 @@ def test_program_exits_quietly_while_a_lost_block_is_suspended(start):
 
 
 def test_interrupt_stays_in_its_block():
-    assert subprocess.call([sys.executable, PROGRAM]) == 0
+    assert subprocess.call([sys.executable, PROGRAMS / "interrupts.py"]) == 0
+
+
+def test_first_step_stops_between_iterations():
+    assert subprocess.call([sys.executable, PROGRAMS / "first_step.py"]) == 0
 
 
 @pytest.mark.proof
@@ -172,4 +188,5 @@ def test_interrupt_stays_in_its_block():
 def test_interrupts_on_each_python(version, monkeypatch):
     python = subprocess.check_output([ROOT / ".ci/python", "path", version], text=True).strip()
     monkeypatch.setenv("PYTHONPATH", str(Path(redlatch.__file__).parents[1]))
-    assert subprocess.call([python, PROGRAM, "20"]) == 0
+    for program in "interrupts.py", "first_step.py":
+        assert subprocess.call([python, PROGRAMS / program, "20"]) == 0

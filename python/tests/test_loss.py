@@ -34,13 +34,14 @@ def test_interrupt_unwinds_the_block(start: Start, work: str) -> None:
                     _thread.start_new_thread(lose, (held,))
                     {work}
                 except Exception:
-                    say("swallowed")
+                    say("rolled back")
+                    raise
                 finally:
                     say("cleaned up")
         except redlatch.LockLost:
             say("lost")
     """)
-    assert child.finish() == ["cleaned up", "lost"]
+    assert child.finish() == ["rolled back", "cleaned up", "lost"]
 
 
 @pytest.mark.unix

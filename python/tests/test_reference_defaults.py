@@ -142,8 +142,8 @@ def margin():
     def seconds(ttl):
         return round((validity_ms(ttl=ttl, margin=0) - validity_ms(ttl=ttl)) / 1000, 1)
 
-    assert seconds(ttl=8) == 0.8
-    return f"a tenth of `ttl`, up to {duration(seconds(ttl=LONG))}"
+    assert seconds(ttl=9) == 1.5
+    return f"a sixth of `ttl`, up to {duration(seconds(ttl=LONG))}"
 
 
 @probe("lock", "pause")
@@ -260,7 +260,7 @@ def stale():
 
 @probe("lock", "on_lost")
 def on_lost():
-    with pytest.raises(redlatch.LockLost), redlatch.lock("x", max_hold=0.05):
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x", max_hold=0.05, margin=0):
         time.sleep(LONG)
     return '`"interrupt"`'
 

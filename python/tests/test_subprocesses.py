@@ -53,7 +53,41 @@ def start_holder(start: Start, source: str, **options: Any) -> Child:
     return start(SPAWN + textwrap.dedent(source), **options)
 
 
+def test_child_of_the_fork_server_ends_in_a_later_job(start: Start) -> None:
+    holder = start("""
+        import multiprocessing
+        context = multiprocessing.get_context("forkserver")
+        for name, seconds in ("earlier", 0), ("x", LONG):
+            with redlatch.lock(name, ttl=LONG):
+                child = context.Process(target=time.sleep, args=[seconds])
+                child.start()
+                say(child.pid)
+                child.join()
+    """)
+    holder.read()
+    child = int(holder.read())
+    holder.kill()
+    assert_released("x")
+    assert not is_running(child)
+
+
 if sys.platform == "linux":
+
+    def test_forked_holder_does_not_mark_its_parents_fork_server(start: Start) -> None:
+        holder = start("""
+            import resource
+            from multiprocessing import forkserver
+            forkserver.ensure_running()
+            server = forkserver._forkserver._forkserver_pid
+            limit = lambda: resource.prlimit(server, resource.RLIMIT_RSS)
+            before = limit()
+            if not os.fork():
+                with redlatch.lock("x"):
+                    say(limit() == before)
+                os._exit(0)
+            os.wait()
+        """)
+        assert holder.finish() == ["True"]
 
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
     def test_subprocesses_end_before_the_release(start: Start, number: int) -> None:

@@ -7,7 +7,7 @@ var pythonMutants = []Mutant{
 	{
 		Name: "a check's deadline counts from its response",
 		File: "python/src/redlatch/_holds/_state.py", Func: "Hold.refresh",
-		Old: "sent +", New: "_platform.now() +",
+		Old: "self.deadline = sent +", New: "self.deadline = _platform.now() +",
 		Pytest: "test_trust.py::test_refresh_counts_from_its_request",
 	},
 	{
@@ -66,9 +66,90 @@ var pythonMutants = []Mutant{
 	},
 	{
 		Name: "the interrupt is raised outside its with statement",
-		File: "python/src/redlatch/_stopping/_interrupt.py", Func: "Interrupter._stack",
-		Old: "self._extent.includes(frame)", New: "True",
+		File: "python/src/redlatch/_stopping/_extent.py", Func: "Extent.select",
+		Old: "self.includes(frame, frame.f_lasti)", New: "True",
 		Pytest: "test_interrupts.py::test_interrupt_stays_in_its_block",
+	},
+
+	// Hazard: An interrupt falls between an item's effect and its record.
+	// Safeguard: While the lease protects a block, it stops only between iterations of its outermost loop.
+	{
+		Name: "a block has no first step",
+		File: "python/src/redlatch/_stopping/_stopper.py", Func: "Stopper.in_first_step",
+		Old: "_platform.now() < self._second_step_at", New: "False",
+		Pytest: "test_two_steps.py::test_each_charge_is_recorded",
+	},
+	{
+		Name: "the first step lasts until the lease ends",
+		File: "python/src/redlatch/_stopping/_stopper.py", Func: "Stopper.fire",
+		Old: " - min(time_left * _SECOND_STEP_SHARE, _LONGEST_SECOND_STEP)", New: "",
+		Pytest: "test_two_steps.py::test_second_step_begins_before_the_lease_ends",
+	},
+	{
+		Name: "the first step stops an inner loop",
+		File: "python/src/redlatch/_stopping/_first_step.py", Func: "FirstStep._outermost_loop",
+		Old: "reversed(self._extent.application_frames(frames))", New: "self._extent.application_frames(frames)",
+		Pytest: "test_interrupts.py::test_first_step_stops_between_iterations",
+	},
+	{
+		Name: "the first step stops a library's loop",
+		File: "python/src/redlatch/_stopping/_first_step.py", Func: "FirstStep._outermost_loop",
+		Old: "self._extent.application_frames(frames)", New: "frames",
+		Pytest: "test_interrupts.py::test_first_step_stops_between_iterations",
+	},
+	{
+		Name: "the first step precedes a loop's first iteration",
+		File: "python/src/redlatch/_stopping/_first_step.py", Func: "FirstStep._at_point",
+		Old: "position in self._repeating", New: "True",
+		Pytest: "test_interrupts.py::test_first_step_stops_between_iterations",
+	},
+	{
+		Name: "a block has a first step after break --now",
+		File: "cmd/redlatch/internal/agent/loss.go", Func: "hold.protectedUntil",
+		Old: "min(until, now.Add(h.sealedFor(ctx, lost)))", New: "until",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestLossReportsTheTimeToStop",
+	},
+
+	// Hazard: An interrupt skips a rollback, or leaves a client with an unread response.
+	// Safeguard: The first interrupt is an Exception, and a call into a library gets time to return.
+	{
+		Name: "the first interrupt passes except Exception",
+		File: "python/src/redlatch/_stopping/_interrupt.py", Func: "Interrupter._next_interrupt",
+		Old: "else FirstInterrupt", New: "else Interrupted",
+		Pytest: "test_two_steps.py::test_ordinary_handler_rolls_back",
+	},
+	{
+		Name: "a library's call gets no time",
+		File: "python/src/redlatch/_stopping/_interrupt.py", Func: "Interrupter._awaits_library",
+		Old: "is_library and", New: "False and",
+		Pytest: "test_two_steps.py::test_call_into_any_library_gets_time_to_return",
+	},
+	{
+		Name: "a fragile client's blocking call is interrupted",
+		File: "python/src/redlatch/_stopping/_libraries.py", Func: "must_return",
+		Old: "is_in_client or ", New: "",
+		Pytest: "test_two_steps.py::test_call_into_a_fragile_client_always_returns",
+	},
+
+	// Hazard: Subprocesses and executors work beside the next holder.
+	// Safeguard: They are stopped with the block, or after the holder's death.
+	{
+		Name: "a pipeline's stages survive a loss",
+		File: "python/src/redlatch/_stopping/_delegated.py", Func: "kill",
+		Old: "for pid in descendants", New: "for pid in ()",
+		Pytest: "test_delegated_work.py::test_pipeline_is_killed",
+	},
+	{
+		Name: "an executor's queue survives a loss",
+		File: "python/src/redlatch/_stopping/_delegated.py", Func: "cancel_queue",
+		Old: "cancel_futures=True", New: "cancel_futures=False",
+		Pytest: "test_delegated_work.py::test_executors_queue_is_canceled",
+	},
+	{
+		Name: "the fork server keeps its first mark",
+		File: "python/src/redlatch/_stopping/_delegated.py", Func: "mark_fork_server",
+		Old: "server is None or", New: "True or",
+		Pytest: "test_subprocesses.py::test_child_of_the_fork_server_ends_in_a_later_job",
 	},
 
 	// Hazard: A canceled task leaves its work running in a thread.

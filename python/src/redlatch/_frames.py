@@ -5,6 +5,7 @@ from types import FrameType
 # The flags of a function's code, as in inspect, which is slow to import.
 CO_GENERATOR = 0x20
 CO_COROUTINE = 0x80
+CO_ASYNC_GENERATOR = 0x200
 
 
 def chain(*errors: BaseException | None) -> list[BaseException]:

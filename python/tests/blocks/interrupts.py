@@ -17,13 +17,15 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import redlatch
-from redlatch._stopping import _interrupt, _stopper, _tracing
+from redlatch._stopping import _bytecode, _cancel, _interrupt, _stopper, _tracing
+from redlatch._system import _platform
 
 LONG = 3600
 TRIALS = int(sys.argv[1]) if len(sys.argv) > 1 else 1
 
 _stopper.CLEANUP_TIME = LONG
-_interrupt.INTERVAL = 0.005
+_interrupt.INTERVAL = _cancel.INTERVAL = 0.005
+_interrupt.LIBRARY_TIME = 0.01
 logging.getLogger("redlatch").setLevel(logging.ERROR)
 names = (f"interrupts/{os.getpid()}/{number}" for number in itertools.count())
 cases = []
@@ -39,8 +41,9 @@ def lock():
     return redlatch.lock(next(names), ttl=LONG)
 
 
-def lose(held):
+def lose(held, time_left=0):
     """Report a loss as the hold's watcher does, which is faster than breaking the lock."""
+    held._hold.stop_by = _platform.now() + time_left
     held._hold.record_loss(redlatch.LockLost("lost"))
     for action in held._hold.users[held]:
         action()
@@ -76,7 +79,7 @@ def raises_lost():
 
 @case
 def expired_lock():
-    with raises_lost(), redlatch.lock(next(names), max_hold=0.05):
+    with raises_lost(), redlatch.lock(next(names), max_hold=0.05, margin=0):
         work()
 
 
@@ -147,6 +150,36 @@ def lose_during_acquire():
 
 
 @case
+def result_of_a_call_reaches_its_try():
+    """Outside the main thread, the first safe point after the loss follows this very call."""
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(lose_while_opening).result()
+
+
+def lose_while_opening():
+    def lose_and_respond():
+        while sys._current_frames()[thread].f_code is not use.__code__:
+            time.sleep(0.001)
+        lose(held)
+        work_while_watched()
+        resources.put("connection")
+
+    def use():
+        resource = resources.get()
+        try:
+            work()
+        finally:
+            closed.append(resource)
+
+    resources, closed = queue.SimpleQueue(), []
+    thread = threading.get_ident()
+    with ThreadPoolExecutor(1) as pool, raises_lost(), lock() as held:
+        pool.submit(lose_and_respond)
+        use()
+    assert closed == ["connection"]
+
+
+@case
 def inner_statements_are_completed():
     def step():
         with mutex:
@@ -178,7 +211,8 @@ def two_signals_in_the_tracer():
     block, steps = lock(), []
     with raises_lost(), block as held:
         held._hold.record_loss(redlatch.LockLost("lost"))
-        _tracing.watch(signal_twice, {sys._getframe().f_code, work.__code__})
+        code = sys._getframe().f_code, work.__code__
+        _tracing.watch(signal_twice, {each: _bytecode.of(each).safe_points for each in code})
         work()
     _tracing.unwatch(block._interrupter._at_safe_point)
     assert steps
@@ -232,6 +266,65 @@ def swallowed_interrupt():
             lose(held)
             work()
         work()
+
+
+@case
+def first_interrupt_is_an_exception():
+    caught = []
+    with raises_lost(), lock() as held:
+        try:
+            lose(held)
+            work()
+        except Exception as error:
+            clean_up(caught)
+            caught.append(error)  # this reference does not count as cleanup
+        try:
+            work()
+        except Exception:
+            caught.append("the second interrupt")
+    assert len(caught) == 2 and "lock was lost" in str(caught[1]), caught
+
+
+@case
+def first_interrupt_is_wrapped():
+    with raises_lost(), lock() as held:
+        try:
+            lose(held)
+            work()
+        except Exception as error:
+            raise ValueError("the transfer failed") from error
+
+
+@case
+def application_function_with_a_fragile_name():
+    def close(held):
+        lose(held)
+        work()
+
+    with raises_lost(), lock() as held:
+        close(held)
+
+
+@case
+def mutex():
+    shared = redlatch.mutex(next(names), ttl=LONG)
+    with raises_lost(), shared:
+        lose(shared.held)
+        work()
+    with raises_lost(), threading.Condition(shared):
+        lose(shared.held)
+        work()
+    assert shared.held is None
+
+
+@case
+def code_after_acquiring_a_mutex():
+    shared = redlatch.mutex(next(names), ttl=LONG)
+    with shared:
+        pass
+    shared.acquire()
+    assert not shared.held._hold.users[shared.held]  # it has no action for a loss
+    shared.release()
 
 
 def clean_up(steps):
@@ -459,10 +552,14 @@ def run(function):
         time.sleep(0.001)
 
 
-if __name__ == "__main__":
+def main(cases):
     with ThreadPoolExecutor(1) as pool:
         for function in cases:
             print(function.__name__, flush=True)
             for _ in range(TRIALS):
                 run(function)
                 pool.submit(run, function).result()
+
+
+if __name__ == "__main__":
+    main(cases)

@@ -1,5 +1,6 @@
 """The block of an asynchronous leader's term."""
 
+import sys
 from contextlib import suppress
 from contextvars import ContextVar
 
@@ -16,7 +17,8 @@ class Term(Lock):
     async def __aenter__(self) -> Held:
         self._use()
         marker: Marker = ContextVar("redlatch term")
-        self._canceller = self._leader = TermCanceller(marker, set())
+        caller = sys._getframe().f_back
+        self._canceller = self._leader = TermCanceller(marker, set(), caller, self._work)
         held = await self._enter(MultiplexedConnection, self._canceller)
         self._token = marker.set(self._leader._task.get_context())
         return held

@@ -1,12 +1,32 @@
-"""Finds the with statements of a function, and the places where it can safely get an exception."""
+"""Finds a function's with statements and loops, and the places where it can get an exception."""
 
 import dis
-from functools import lru_cache
+from collections import defaultdict
+from functools import cached_property, lru_cache
+from itertools import pairwise
 from types import CodeType
+from typing import NamedTuple
 
 # These instructions can come between a call and the try statement that undoes it.
 _BEFORE_TRY = "POP_TOP", "STORE_FAST", "STORE_NAME", "NOP"
 _WITHOUT_EFFECT = "EXTENDED_ARG", "NOT_TAKEN"
+
+# The next instruction does not follow these.
+_JUMPS = "JUMP_FORWARD", "JUMP_BACKWARD", "JUMP_BACKWARD_NO_INTERRUPT"
+_EXITS = "RETURN_VALUE", "RAISE_VARARGS", "RERAISE"
+
+
+class Loop(NamedTuple):
+    """A for or while statement, or a comprehension's clause, as the offsets of its instructions."""
+
+    start: int  # each iteration begins here
+    jumps: frozenset[int]  # each goes back to the start
+    body: frozenset[int]  # each can lead to another iteration
+
+    @property
+    def points(self) -> frozenset[int]:
+        """The instructions that show the end of one iteration and the start of another."""
+        return self.jumps | {self.start}
 
 
 class Bytecode:
@@ -18,7 +38,57 @@ class Bytecode:
         self._handlers: dict[int, int] = {}  # the innermost exception handler of each offset
         for entry in dis.Bytecode(code).exception_entries:  # type: ignore[attr-defined]
             self._handlers.update(dict.fromkeys(range(entry.start, entry.end), entry.target))
-        self.safe_points = {*self._points_after_calls(), *self._points_in_loops()}
+        self.offsets = frozenset(self._names)
+
+    @cached_property
+    def safe_points(self) -> frozenset[int]:
+        """The instructions before which an exception skips no finally clause or __exit__."""
+        return frozenset([*self._points_after_calls(), *self._points_in_loops()])
+
+    @cached_property
+    def loops(self) -> list[Loop]:
+        """The loops. Each precedes those that it contains."""
+        jumps = defaultdict(set)
+        for each in self._instructions:
+            if each.opname == "JUMP_BACKWARD":
+                jumps[each.argval].add(each.offset)
+        predecessors = self._predecessors()
+        loops = []
+        for start, ends in jumps.items():
+            # A handler is compiled after the rest of its function, so a body is not one range.
+            body, pending = {start}, list(ends)
+            while pending:
+                if (offset := pending.pop()) not in body:
+                    body.add(offset)
+                    pending += predecessors[offset]
+            # A handler's jump back to the code after it can be reached without passing that code.
+            if 0 not in body:
+                traced_jumps = frozenset(map(self._with_prefix, ends))
+                loops.append(Loop(start, traced_jumps, frozenset(body)))
+        return sorted(loops, key=lambda loop: len(loop.body), reverse=True)
+
+    @cached_property
+    def loop_points(self) -> frozenset[int]:
+        """The points of all loops."""
+        return frozenset().union(*(loop.points for loop in self.loops))
+
+    def _predecessors(self) -> dict[int, list[int]]:
+        """Return, for each instruction, those that can run directly before it."""
+        predecessors = defaultdict(list)
+        for each, following in pairwise(self._instructions):
+            if each.opname not in (*_JUMPS, *_EXITS):
+                predecessors[following.offset].append(each.offset)
+        for each in self._instructions:
+            for target in each.jump_target, self._handlers.get(each.offset):
+                if target is not None:
+                    predecessors[target].append(each.offset)
+        return predecessors
+
+    def _with_prefix(self, offset: int) -> int:
+        """Return the offset at which a tracer sees an instruction: that of its first prefix."""
+        while self._names.get(offset - 2) == "EXTENDED_ARG":
+            offset -= 2
+        return offset
 
     def handlers(self, offset: int) -> list[int]:
         """Return the exception handlers that protect an instruction, innermost first."""
@@ -28,6 +98,9 @@ class Bytecode:
     def is_in_statement(self, offset: int, entry: int) -> bool:
         """Report whether the instruction at entry enters a with statement around the offset."""
         following = min((each for each in self._names if each > entry), default=entry)
+        if self._names.get(entry) == "SEND":  # async with awaits the result of its call
+            ends = (each for each, name in self._names.items() if name == "END_SEND")
+            following = min(each for each in ends if each > entry) + 2
         statement = self._handlers.get(following)
         is_entry = statement not in self.handlers(entry) and self._calls_exit(statement)
         return is_entry and statement in self.handlers(offset)
@@ -83,9 +156,7 @@ class Bytecode:
                 continue
             follows_test = steps[index - 1].opname.startswith("POP_JUMP")
             offset = steps[index - 2].offset if follows_test else jump.offset
-            while self._names.get(offset - 2) == "EXTENDED_ARG":  # a tracer sees only the prefix
-                offset -= 2
-            points.append(offset)
+            points.append(self._with_prefix(offset))
         return points
 
 

@@ -1,10 +1,13 @@
 """Cancels an asynchronous block whose lock was lost."""
 
+from types import FrameType
 from typing import TYPE_CHECKING, Any
 
 from .. import _frames
 from . import _libraries
-from ._stopper import INTERVAL, Stopper
+from ._extent import Extent
+from ._first_step import FirstStep
+from ._stopper import INTERVAL, MESSAGE, Stopper
 
 if TYPE_CHECKING:
     import asyncio
@@ -22,8 +25,15 @@ class Canceller(Stopper):
     """
 
     _children: frozenset[Any] = frozenset()
+    _first_step: FirstStep | None = None
+    _has_raised = False  # in the first step, which requests no cancellation
 
-    def __init__(self, task: asyncio.Task[Any] | None = None) -> None:
+    def __init__(
+        self,
+        caller: FrameType | None,
+        function: object = None,
+        task: asyncio.Task[Any] | None = None,
+    ) -> None:
         import asyncio
 
         from . import _awaiting  # noqa: F401  # a loss or a release must not need to load it
@@ -32,22 +42,48 @@ class Canceller(Stopper):
         if task is None:
             raise RuntimeError("async with requires an asyncio task")
         self._task = task
+        self._extent = Extent(caller, function)
         self._cancelled = False
         self._requests_at_entry = self._requests_at_loss = task.cancelling()
 
-    def fire(self) -> None:
+    def _start(self) -> None:
         self._task.get_loop().call_soon_threadsafe(self._cancel)
 
     def _cancel(self) -> None:
         """Cancel what is still running, and call this method again until nothing is."""
         self._children = frozenset(child for child in self._children if not child.done())
         if not self._is_running() and not self._children:
+            self._end_first_step()
             return
         for task in self._task, *self._children:
             _libraries.drop_cancel_message(task, _Reason)  # it would count as being handled
-        if self.due():
-            self._request(self.track(_Reason("a redlatch lock was lost")))
+        if self.in_first_step():
+            self._watch_loop()
+        elif self.due():
+            self._end_first_step()
+            self._request(self.track(_Reason(MESSAGE)))
         self._task.get_loop().call_later(INTERVAL, self._cancel)
+
+    def _watch_loop(self) -> None:
+        from ._awaiting import suspended_frames
+
+        self._first_step = self._first_step or FirstStep(self._extent, self._between_iterations)
+        self._first_step.watch(self._extent.select(reversed(list(suspended_frames(self._task)))))
+
+    def _between_iterations(self) -> None:
+        """Raise the exception here. Task.cancel would deliver it in the next item's first await."""
+        import asyncio
+
+        # The task's pending cancellation, as from a timeout, must not be mistaken for the loss.
+        is_canceled = _libraries.has_undelivered_cancellation(self._task)
+        if self.due() and not (self.finished or is_canceled):
+            self._has_raised = True
+            self._requests_at_loss = self._task.cancelling()
+            raise asyncio.CancelledError(self.track(_Reason(MESSAGE)))
+
+    def _end_first_step(self) -> None:
+        if self._first_step:
+            self._first_step.end()
 
     def _is_running(self) -> bool:
         return not (self.finished or self._task.done())
@@ -77,13 +113,15 @@ class Canceller(Stopper):
     def finish(self, error: BaseException | None) -> bool:
         """End the block, and report whether error is a cancellation that only fire requested."""
         self.finished = True
-        if not self._cancelled:
+        self._end_first_step()
+        if not (self._cancelled or self._has_raised):
             return False
         import asyncio
 
         # A request that ended before the loss is still counted if the block swallowed it.
         ended = self._requests_at_loss if _only_loss(error) else self._requests_at_entry
-        if self._task.uncancel() > ended:
+        other_requests = self._task.uncancel() if self._cancelled else self._task.cancelling()
+        if other_requests > ended:
             return False
         return isinstance(error, asyncio.CancelledError)
 

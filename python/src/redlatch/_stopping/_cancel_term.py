@@ -28,9 +28,11 @@ class TermCanceller(Canceller):
         self,
         marker: Marker,
         canceled: set[asyncio.Task[Any]],
+        caller: FrameType | None = None,
+        function: object = None,
         task: asyncio.Task[Any] | None = None,
     ) -> None:
-        super().__init__(task)
+        super().__init__(caller, function, task)
         self._marker = marker
         self._canceled_in_term = canceled
         self._left_behind: set[asyncio.Task[Any]] = set()
@@ -49,7 +51,7 @@ class TermCanceller(Canceller):
         """Start canceling the recorded tasks."""
         for task in self._left_behind - self._canceled_in_term:
             self._canceled_in_term.add(task)
-            canceller = _LeftBehindCanceller(self._marker, self._canceled_in_term, task)
+            canceller = _LeftBehindCanceller(self._marker, self._canceled_in_term, task=task)
             task.add_done_callback(canceller.cancel_left_behind)
             is_cleaning_up = task.cancelling() > 0
             if is_cleaning_up:

@@ -8,43 +8,56 @@ import sys
 from collections.abc import Iterable
 from contextlib import AsyncExitStack, ExitStack
 from types import FrameType
-from typing import Any
+from typing import Any, NamedTuple
 
 from .. import _frames
 
 # Where an interrupt does harm
 
+_INSTALLATION_DIRECTORIES = "site-packages", "dist-packages"
+
 # An exception in these functions and packages can leave a mutex locked, a connection unusable,
 # or a task of asyncio without its wakeup. They are interrupted only in a blocking call, where they
 # expect a KeyboardInterrupt.
-SPECIAL_METHODS = "__enter__", "__exit__", "__del__"
-_FRAGILE_FUNCTIONS = *SPECIAL_METHODS, "acquire", "release", "close", "_run_once"
-_FRAGILE_PACKAGES = "logging", "threading", "psycopg", "sqlalchemy"
+_SPECIAL_METHODS = "__enter__", "__exit__", "__del__"
+_FRAGILE_LIBRARY_FUNCTIONS = "acquire", "release", "close", "_run_once"
+_FRAGILE_PACKAGES = "logging", "threading", "gevent", "psycopg", "sqlalchemy"
 
 # After an interrupt, these clients can return the response to an earlier request. asgiref would end
 # the server's event loop, or leave its coroutine running. Even their blocking calls are therefore
 # allowed to return.
-_FRAGILE_CLIENTS = "pymysql", "mysql", "pg8000", "pymemcache", "asgiref"
+_FRAGILE_CLIENTS = "pymysql", "mysql", "pg8000", "pymemcache", "memcache", "asgiref"
 
 
-def is_fragile(frame: FrameType) -> bool:
-    """Report whether a frame, or a call that it makes, can be interrupted only while it blocks."""
-    if is_fragile_client(frame):
+def is_library(frame: FrameType, application: str) -> bool:
+    """Report whether a frame is in Python itself, or in an installed package but the named one."""
+    package = _frames.package(frame)
+    if package == "redlatch" or package in sys.stdlib_module_names:
         return True
-    return _frames.package(frame) in _FRAGILE_PACKAGES or frame.f_code.co_name in _FRAGILE_FUNCTIONS
+    is_installed = any(name in frame.f_code.co_filename for name in _INSTALLATION_DIRECTORIES)
+    return is_installed and package != application
 
 
-def is_fragile_client(frame: FrameType) -> bool:
-    """Report whether a frame must return even if it blocks."""
-    return _frames.package(frame) in _FRAGILE_CLIENTS
+def is_fragile(frames: Iterable[FrameType], application: list[FrameType]) -> bool:
+    """Report whether running frames must not be interrupted. Some may be the application's."""
+    for frame in frames:
+        function, package = frame.f_code.co_name, _frames.package(frame)
+        if function in _SPECIAL_METHODS or package in (*_FRAGILE_PACKAGES, *_FRAGILE_CLIENTS):
+            return True
+        if function in _FRAGILE_LIBRARY_FUNCTIONS and frame not in application:
+            return True
+    return False
+
+
+def must_return(frames: list[FrameType]) -> bool:
+    """Report whether frames, innermost first, must not be interrupted even in a blocking call."""
+    is_in_client = any(_frames.package(frame) in _FRAGILE_CLIENTS for frame in frames)
+    return is_in_client or frames[0].f_code.co_name in _SPECIAL_METHODS
 
 
 # contextlib
 
-
-def enters_exit_stack(frame: FrameType) -> bool:
-    """Report whether a frame can be that of ExitStack.enter_context."""
-    return frame.f_code.co_name == "enter_context"
+EXIT_STACK_METHODS = "enter_context", "enter_async_context"
 
 
 def exit_callbacks(stack: Any) -> object:
@@ -52,10 +65,51 @@ def exit_callbacks(stack: Any) -> object:
     return stack._exit_callbacks if issubclass(type(stack), (ExitStack, AsyncExitStack)) else None
 
 
-# subprocess
+# subprocess, concurrent.futures and multiprocessing
 
-# The functions that wait for a subprocess, and the variable in which each has its Popen.
-PROCESS_VARIABLES = {("subprocess", "run"): "process", ("subprocess", "call"): "p"}
+_PROCESS_MODULES = "subprocess", "gevent.subprocess"
+_PROCESS_WAITS = "wait", "communicate"
+_EXECUTOR_MODULE = "concurrent.futures._base"
+_DELEGATING_MODULES = *_PROCESS_MODULES, _EXECUTOR_MODULE
+
+
+class AwaitedWork(NamedTuple):
+    """A Popen or an executor for which a thread is waiting."""
+
+    callers: list[FrameType]  # the frames that led to the wait, outside the work's own module
+    process: Any = None
+    executor: Any = None
+
+
+def awaited_work(frames: list[FrameType]) -> AwaitedWork | None:
+    """Find a wait for a Popen, as in subprocess.run, or the end of an executor's with statement."""
+    for index, frame in enumerate(frames):
+        module, function = _frames.function(frame)
+        if module not in _DELEGATING_MODULES:
+            continue
+        callers = [f for f in frames[index:] if _frames.function(f)[0] not in _DELEGATING_MODULES]
+        if module in _PROCESS_MODULES and function in _PROCESS_WAITS:
+            return AwaitedWork(callers, process=frame.f_locals["self"])
+        if module == _EXECUTOR_MODULE and function == "__exit__":
+            return AwaitedWork(callers, executor=frame.f_locals["self"])
+    return None
+
+
+def is_leaving(frames: list[FrameType], error: BaseException) -> bool:
+    """Report whether the error is ending the with statement of a Popen or an executor."""
+    for frame in frames:
+        module, function = _frames.function(frame)
+        if module in _DELEGATING_MODULES and function == "__exit__":
+            return any(value is error for value in frame.f_locals.values())
+    return False
+
+
+def fork_server_pid() -> int | None:
+    """Return the ID of the process that forks the children of multiprocessing, if it has begun."""
+    module = sys.modules.get("multiprocessing.forkserver")
+    if module is None:
+        return None
+    return getattr(getattr(module, "_forkserver", None), "_forkserver_pid", None)
 
 
 # gevent

@@ -8,6 +8,7 @@ from types import FrameType
 from .. import _frames
 from .._protocol import Message
 from . import _libraries
+from ._exceptions import is_interruption
 
 _MAX_REASON = 500
 
@@ -23,10 +24,8 @@ def failure(error: BaseException, keeps_text: bool) -> Message:
         with suppress(Exception):  # __str__ can raise
             if text := str(error).strip():
                 reason += f": {text[:_MAX_REASON]}"
-    # The other exceptions, such as KeyboardInterrupt and CancelledError, come from outside the job.
-    interrupted = not isinstance(error, (Exception, SystemExit))
     reason = reason.encode(errors="replace").decode()
-    return {"failed": True, "interrupted": interrupted, "reason": reason}
+    return {"failed": True, "interrupted": is_interruption(error), "reason": reason}
 
 
 def is_successful_exit(error: BaseException | None) -> bool:
@@ -46,12 +45,12 @@ def is_own_exit_with_zero(error: BaseException | None) -> bool:
 
 def _comes_from_outside(error: BaseException) -> bool:
     """Report whether an exception was raised by something other than the work."""
-    if not isinstance(error, (Exception, SystemExit)):
+    if is_interruption(error):
         return True
     frames = [frame for frame, _ in _frames.traceback(error)]
     if any(_abandons_task(frame, error) for frame in frames):
         return True
-    return any(map(_is_interruption, frames, [*frames[1:], None], strict=False))
+    return any(map(_is_outside_call, frames, [*frames[1:], None], strict=False))
 
 
 def _abandons_task(frame: FrameType, error: BaseException) -> bool:
@@ -69,7 +68,7 @@ def _abandons_task(frame: FrameType, error: BaseException) -> bool:
     return False
 
 
-def _is_interruption(caller: FrameType, frame: FrameType | None) -> bool:
+def _is_outside_call(caller: FrameType, frame: FrameType | None) -> bool:
     """Report whether a step of a traceback is not a call by the work. frame is None at its end."""
     if _libraries.is_gevent(caller):  # another greenlet has thrown the exception
         return True

@@ -1,4 +1,4 @@
-"""Runs a function in another thread, at the safe points of selected code.
+"""Runs a function in another thread, at selected instructions.
 
 The function can raise an exception, which the selected code then gets. Unlike with
 PyThreadState_SetAsyncExc, it first sees exactly where the thread is.
@@ -8,37 +8,47 @@ import os
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from types import CodeType, FrameType
 
-from . import _bytecode
-
 Callback = Callable[[FrameType], None]
+Points = dict[CodeType, frozenset[int]]  # the offsets of instructions
 
 _TOOL = 4  # Python reserves 0, 1, 2 and 5 for other kinds of tools
 _INSTRUCTION = sys.monitoring.events.INSTRUCTION
 
-_watches: dict[Callback, set[CodeType]] = {}
+_NOWHERE: frozenset[int] = frozenset()
+
+_watches: dict[Callback, Points] = {}
+_restarts = 0  # how often disabled instructions have been enabled again
 
 
-def watch(callback: Callback, code: set[CodeType]) -> None:
-    """Select the code in which to call a function, instead of any earlier selection."""
+def watch(callback: Callback, points: Points) -> None:
+    """Select the instructions before which to call a function, instead of any earlier selection."""
+    global _restarts
     with suppress(ValueError):  # an earlier call has claimed it
         sys.monitoring.use_tool_id(_TOOL, "redlatch")
     sys.monitoring.register_callback(_TOOL, _INSTRUCTION, _on_instruction)
-    earlier = _watches.get(callback, set())
-    _watches[callback] = code
-    for each in code:
-        sys.monitoring.set_local_events(_TOOL, each, _INSTRUCTION)
+    earlier = _watches.get(callback, {})
+    _watches[callback] = points.copy()
+    for code, offsets in points.items():
+        if offsets <= earlier.get(code, _NOWHERE):
+            events: tuple[int, ...] = (_INSTRUCTION,) if offsets else ()
+        else:
+            _restarts += 1
+            events = 0, _INSTRUCTION  # only a change enables the instructions that were disabled
+        # With the GIL, no other thread runs between the calls that map makes.
+        list(map(partial(sys.monitoring.set_local_events, _TOOL, code), events))
     _deselect(earlier)
 
 
 def unwatch(callback: Callback) -> None:
     """Stop calling a function."""
-    _deselect(_watches.pop(callback, set()))
+    _deselect(_watches.pop(callback, {}))
 
 
-def _deselect(code: set[CodeType]) -> None:
-    for each in code.difference(*_watches.copy().values()):
+def _deselect(points: Points) -> None:
+    for each in set(points).difference(*_watches.copy().values()):
         sys.monitoring.set_local_events(_TOOL, each, 0)
 
 
@@ -47,12 +57,13 @@ def _on_instruction(
 ) -> object:
     if is_finalizing():  # globals may be gone
         return None
-    frame = sys._getframe(1)
-    if frame.f_lasti not in _bytecode.of(code).safe_points:
-        return sys.monitoring.DISABLE
-    for callback in _watches.copy():
-        callback(frame)
-    return None
+    restarts = _restarts
+    watches = _watches.copy().items()
+    callbacks = [callback for callback, points in watches if offset in points.get(code, _NOWHERE)]
+    for callback in callbacks:
+        callback(sys._getframe(1))
+    is_unwanted = not callbacks and restarts == _restarts  # a new selection may include it
+    return sys.monitoring.DISABLE if is_unwanted else None
 
 
 if hasattr(os, "register_at_fork"):
