@@ -38,10 +38,17 @@ func (s *Store) initRestarts() {
 func (s *Store) restores() bool { return !s.opts.NoRestore && !s.votes.Load() }
 
 // errRestarted is not an outage, because a fallback would also give a lock two holders.
-var errRestarted = &driver.Fault{
-	Kind: driver.Unavailable, Unrecognized: true,
-	Err: errors.New("the server has just restarted, and holders are restoring their locks: try again in a few seconds"),
+var errRestarted = &driver.Fault{Kind: driver.Unavailable, Unrecognized: true, Err: restartError{}}
+
+// A restartError reports the pause in which holders restore their locks.
+type restartError struct{}
+
+func (restartError) Error() string {
+	return "the server has just restarted, and holders are restoring their locks: try again in a few seconds"
 }
+
+// Restarted identifies the error to the command, which adds no hint to it.
+func (restartError) Restarted() {}
 
 // identityOf returns the identity of a lock key's server, or nil for a member of a quorum. It also
 // returns nil if a Cluster's lookup fails, which the caller's own lookup reports.

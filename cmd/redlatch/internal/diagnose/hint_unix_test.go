@@ -47,6 +47,10 @@ func parsedURL(t *testing.T, raw string) storeurl.URL {
 	return u
 }
 
+type restarted struct{ error }
+
+func (restarted) Restarted() {}
+
 func TestEveryHintRule(t *testing.T) {
 	t.Parallel()
 	tested := make(map[int]bool)
@@ -64,6 +68,7 @@ func TestEveryHintRule(t *testing.T) {
 		{reworded{errAlert}, "tls_cert"},
 		{reworded{&redisstore.TooFewReplicasError{}}, "connect a replica"},
 		{reworded{&redisstore.TooFewReplicasError{Need: 2}}, "INFO replication"},
+		{reworded{restarted{errors.New("restarted")}}, ""},
 		{reworded{checkup.ErrLimitedProxy}, "connect directly"},
 		{reworded{servertimeout.ErrEnded}, "locked the table"},
 		{reworded{&pgconn.PgError{Code: "55P03"}}, "locked the table"},

@@ -78,9 +78,9 @@ For Redis:
   db=N                 use database N
   dial_timeout=DUR     limit one connection attempt to DUR
   max_connections=N    open at most N connections to each server
-  replicas=all         wait for every replica, even one that is down, instead of
-                       one that works; add ttl=60s, and check it with doctor;
-                       without Sentinel, give their number
+  replicas=N           require at least N replicas, even while they are down
+  replicas=all         require every replica that Sentinel knows; add ttl=60s,
+                       and check it with doctor
   replicas=0           wait for none, although a failover can then lose a lock
   eviction=accept      lock on a full server, although it can evict the lock
   restore=false        do not restore locks after a restart, or wait 2s for that
