@@ -45,13 +45,14 @@ func goTest(ctx context.Context, variables []string, args ...string) outcome {
 var (
 	passedTest = regexp.MustCompile(`(?m)^\s*--- PASS: `)
 	notRun     = regexp.MustCompile(`(?m)^.*(--- SKIP: |\[no tests to run\]|\[no test files\]).*$`)
+	tableRow   = regexp.MustCompile(`(?m)^\|.*\|$`)
 	failure    = regexp.MustCompile(`(?m)^\s*(--- FAIL: |WARNING: DATA RACE|panic: |fatal error: ).*$`)
 )
 
 // testOutcome interprets the result of go test -v. The output of a failed run is saved, because
 // parallel tests interleave their messages and a rare failure may not recur.
 func testOutcome(output string, err error) outcome {
-	o := outcome{count: len(passedTest.FindAllString(output, -1)), unit: "tests"}
+	o := outcome{count: len(passedTest.FindAllString(output, -1)), unit: "tests", table: tableRow.FindAllString(output, -1)}
 	switch failures := failure.FindAllString(output, 10); {
 	case err != nil && len(failures) > 0:
 		o.findings = []finding{{what: strings.Join(failures, "\n") + "\n" + save(output)}}

@@ -62,7 +62,7 @@ func TestEditRepeatsOnlyThePartsThatItCanAffect(t *testing.T) {
 		versionChecks = anyFile + `|ci/(install|package)|platforms`
 		packaging     = `ci/package|platforms|windows|rehearsal|pytest/redis_py_install`
 		pythonUsers   = packaging + `|mutants|ci/released|(pytest|python|maintenance)/.*|newest/(redis|valkey)-server` +
-			`|tests/(cmd/redlatch/e2e|verify/(bursts|maintenance|released|stampede|torture|wire))`
+			`|tests/(cmd/redlatch/e2e|verify/(bursts|ledgers|maintenance|released|stampede|torture|wire))`
 		commandUsers = pythonUsers + `|ci/(install|cross)|tests/verify/profile`
 	)
 	parts, files := readRepository(t)

@@ -119,6 +119,17 @@ func TestOnlyTestsThatRanAndPassedAreOK(t *testing.T) {
 	}
 }
 
+func TestTableIsPrintedWhetherOrNotItsTestPasses(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	for verdict, err := range map[string]error{"PASS": nil, "FAIL": errors.New("exit status 1")} {
+		output := "=== RUN   TestA\n| event | wrong |\n| none | 0 |\n--- " + verdict + ": TestA (0.00s)\n"
+		r := result{outcome: testOutcome(output, err)}
+		if !strings.Contains(r.String(), "\n    | event | wrong |\n    | none | 0 |") {
+			t.Errorf("%s: the table is missing from %q", verdict, r)
+		}
+	}
+}
+
 func TestPartialRunStatesItsCoverage(t *testing.T) {
 	passing := fixed("p", "", inputs{}, func(context.Context) outcome { return outcome{count: 3, unit: "mutants"} })
 	canceled, cancel := context.WithCancel(t.Context())

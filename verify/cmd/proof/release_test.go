@@ -237,7 +237,7 @@ func TestReleaseRunsFaultsFirstAndItsLongestBuildsLast(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := names(release)
-	wantFirst := []string{"tests/verify/bursts", "tests/verify/maintenance", "tests/verify/torture"}
+	wantFirst := []string{"tests/verify/bursts", "tests/verify/ledgers", "tests/verify/maintenance", "tests/verify/torture"}
 	for _, name := range names(slices.Concat(tortureProofs(), mixedProofs(), pythonProofs(), maintenanceProofs())) {
 		if slices.Contains(all, name) { // a mixed run replaces the plain run of its topology
 			wantFirst = append(wantFirst, name)

@@ -42,6 +42,7 @@ type outcome struct {
 	count    int       // amount of work done
 	unit     string    // of count, such as "tests"
 	detail   string    // more about the work, if any
+	table    []string  // the rows of a Markdown table that its tests printed, if any
 	findings []finding // violations found
 	err      error     // the proof did not complete
 }
@@ -86,6 +87,9 @@ func (r result) String() string {
 		fmt.Fprintf(&b, "FAULT: %s", r.detects)
 	default:
 		fmt.Fprintf(&b, "ok: %s", r.coverage())
+	}
+	for _, row := range r.table {
+		fmt.Fprintf(&b, "\n    %s", row)
 	}
 	for _, f := range r.findings {
 		rerun := cmp.Or(f.command, "go run ./verify/cmd/proof "+r.setFlag+"-only '^"+regexp.QuoteMeta(r.name)+"$'")
