@@ -21,8 +21,6 @@ class FirstStep:
     def __init__(self, extent: Extent, stop: Callable[[], None]) -> None:
         self._extent = extent
         self._stop = stop
-        self._points: _tracing.Points = {}
-        self._is_probing = False
         self._repeating: set[tuple[int, int]] = set()  # a frame's ID, and its loop's start
 
     def watch(self, frames: list[FrameType]) -> None:
@@ -32,23 +30,27 @@ class FirstStep:
         """
         if outermost := self._outermost_loop(frames):
             frame, loop = outermost
-            self._points = {frame.f_code: loop.points}
+            points = {frame.f_code: loop.points}
         else:
             running = [frame.f_code for frame in self._extent.application_frames(frames)]
             candidates = *running, *self._extent.code()
-            self._points = {code: _bytecode.of(code).loop_points for code in candidates}
-        self._is_probing = False
-        _tracing.watch(self._at_point, self._points)
+            points = {code: _bytecode.of(code).loop_points for code in candidates}
+        _tracing.watch(self._at_point, points)
 
     def probe(self, top: FrameType) -> None:
         """Make a thread call watch at its next instruction, because no other can walk its stack."""
-        self._is_probing = True
-        everywhere = _bytecode.of(top.f_code).offsets
-        _tracing.watch(self._at_point, {**self._points, top.f_code: everywhere})
+        code = top.f_code, *self._extent.code()  # a suspended block can be resumed at any time
+        _tracing.watch(self._on_probe, {each: _bytecode.of(each).offsets for each in code})
 
     def end(self) -> None:
         """Stop tracing."""
+        _tracing.unwatch(self._on_probe)
         _tracing.unwatch(self._at_point)
+
+    def _on_probe(self, frame: FrameType) -> None:
+        if frames := self._extent.select(_extent.stack(frame)):
+            self.watch(frames)
+            _tracing.unwatch(self._on_probe)
 
     def _at_point(self, frame: FrameType) -> None:
         position = id(frame), frame.f_lasti
@@ -58,20 +60,16 @@ class FirstStep:
         for loop in _bytecode.of(frame.f_code).loops:
             if frame.f_lasti in loop.jumps:
                 self._repeating.add((id(frame), loop.start))
-        if not (has_repeated or self._is_probing):
-            return
-        frames = self._extent.select(_extent.stack(frame))
-        if frames and self._is_probing:
-            self.watch(frames)
-        if has_repeated and self._is_between_iterations(frames):
+        if has_repeated and self._is_between_iterations(frame):
             self._stop()
 
-    def _is_between_iterations(self, frames: list[FrameType]) -> bool:
+    def _is_between_iterations(self, top: FrameType) -> bool:
+        frames = self._extent.select(_extent.stack(top))
         outermost = self._outermost_loop(frames)
         if outermost is None:
             return False
         frame, loop = outermost
-        is_at_start = frame is frames[0] and frame.f_lasti == loop.start
+        is_at_start = frame is top and frame.f_lasti == loop.start
         application = self._extent.application_frames(frames)
         return is_at_start and not _libraries.is_fragile(frames, application)
 

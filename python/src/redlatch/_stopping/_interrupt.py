@@ -84,7 +84,9 @@ class Interrupter(Stopper):
     def _watch_loop(self, first_step: FirstStep) -> None:
         """Perform one repetition of the first step."""
         top = self._top_frame()
-        if top and not self._can_walk():
+        if top is None:
+            return
+        if not self._can_walk():
             first_step.probe(top)
             return
         frames = self._stack(top)

@@ -8,7 +8,6 @@ import os
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from types import CodeType, FrameType
 
 Callback = Callable[[FrameType], None]
@@ -25,21 +24,26 @@ _restarts = 0  # how often disabled instructions have been enabled again
 
 def watch(callback: Callback, points: Points) -> None:
     """Select the instructions before which to call a function, instead of any earlier selection."""
+    earlier = _watches.get(callback, {})
+    _watches[callback] = points = {code: offsets for code, offsets in points.items() if offsets}
+    for code, offsets in points.items():
+        # Without the GIL, each change pauses all threads.
+        if not offsets <= earlier.get(code, _NOWHERE):
+            _select(code)
+    _deselect(earlier)
+
+
+def _select(code: CodeType) -> None:
+    """Trace each instruction of the code, including those that were disabled."""
     global _restarts
+    _restarts += 1
     with suppress(ValueError):  # an earlier call has claimed it
         sys.monitoring.use_tool_id(_TOOL, "redlatch")
     sys.monitoring.register_callback(_TOOL, _INSTRUCTION, _on_instruction)
-    earlier = _watches.get(callback, {})
-    _watches[callback] = points.copy()
-    for code, offsets in points.items():
-        if offsets <= earlier.get(code, _NOWHERE):
-            events: tuple[int, ...] = (_INSTRUCTION,) if offsets else ()
-        else:
-            _restarts += 1
-            events = 0, _INSTRUCTION  # only a change enables the instructions that were disabled
-        # With the GIL, no other thread runs between the calls that map makes.
-        list(map(partial(sys.monitoring.set_local_events, _TOOL, code), events))
-    _deselect(earlier)
+    if sys.monitoring.get_local_events(_TOOL, code):
+        sys.monitoring.restart_events()
+    else:
+        sys.monitoring.set_local_events(_TOOL, code, _INSTRUCTION)
 
 
 def unwatch(callback: Callback) -> None:
@@ -48,8 +52,11 @@ def unwatch(callback: Callback) -> None:
 
 
 def _deselect(points: Points) -> None:
-    for each in set(points).difference(*_watches.copy().values()):
-        sys.monitoring.set_local_events(_TOOL, each, 0)
+    for code in set(points).difference(*_watches.copy().values()):
+        sys.monitoring.set_local_events(_TOOL, code, 0)
+        is_wanted_again = any(code in each for each in _watches.copy().values())
+        if is_wanted_again:  # by another thread
+            _select(code)
 
 
 def _on_instruction(
