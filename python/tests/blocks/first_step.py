@@ -249,7 +249,8 @@ def loop_that_runs_once():
         wait_until_watched()
         for attempt in range(3):
             steps.append(attempt)
-            break
+            if steps:  # the attempt has succeeded
+                break
     assert steps == [0]
 
 

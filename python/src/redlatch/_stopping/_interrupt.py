@@ -10,7 +10,7 @@ import _signal  # type: ignore[import-not-found]  # signal is slow to import and
 import sys
 import threading
 from contextlib import suppress
-from types import FrameType
+from types import CodeType, FrameType
 from typing import Any
 
 from .. import _frames
@@ -34,6 +34,7 @@ class Interrupter(Stopper):
     _handler: _Handler | None = None
     _greenlet: Any = None
     _has_interrupted = False
+    _seen_code: frozenset[CodeType] = frozenset()
     _is_idle = False  # the latest signal did not find the block running
     _signaled_at: tuple[int, int] | None = None  # the ID and the offset of a frame
     _library_deadline: float | None = None  # it is set anew for each interrupt
@@ -87,7 +88,8 @@ class Interrupter(Stopper):
         if top is None:
             return
         if not self._can_walk():
-            first_step.probe(top)
+            if not _tracing.is_own(top):
+                first_step.probe(top)
             return
         frames = self._stack(top)
         first_step.watch(frames)
@@ -104,7 +106,7 @@ class Interrupter(Stopper):
             return
         frames = self._stack(top) if self._can_walk() else []
         handled = self._handled_in_block()
-        self._watch(frames or [top])
+        self._watch(frames, top)
         self._stop_delegated_work(frames, handled)
         if self._greenlet is not None:
             self._loop.run_callback_threadsafe(self._throw)
@@ -131,9 +133,17 @@ class Interrupter(Stopper):
         latest = self._latest() if self._latest else None
         return latest if isinstance(latest, BaseException) else None
 
-    def _watch(self, frames: list[FrameType]) -> None:
-        """Watch the frames, and also the block's own code, which may be suspended."""
-        code = {*self._extent.code(), *(frame.f_code for frame in frames)}
+    def _watch(self, frames: list[FrameType], top: FrameType | None = None) -> None:
+        """Watch the block's frames and its own code, which may be suspended, and the top frame.
+
+        Code that has run in the block stays watched. Otherwise this thread and the block's would
+        undo each other's selections, and without the GIL each change pauses all threads.
+        """
+        running = [frame.f_code for frame in frames if not _tracing.is_own(frame)]
+        self._seen_code = self._seen_code.union(running)
+        code = {*self._extent.code(), *self._seen_code}
+        if top and not _tracing.is_own(top):
+            code.add(top.f_code)
         _tracing.watch(self._at_safe_point, {each: _bytecode.of(each).safe_points for each in code})
 
     def _stack(self, frame: FrameType | None) -> list[FrameType]:
@@ -184,7 +194,7 @@ class Interrupter(Stopper):
         previous, self._signaled_at = self._signaled_at, (id(frame), frame.f_lasti)
         self._is_idle = False
         self._watch(frames)
-        is_tracing = any(each.f_globals is vars(_tracing) for each in frames)
+        is_tracing = any(map(_tracing.is_own, frames))
         if previous != self._signaled_at or is_tracing:
             return
         self._stop_delegated_work(frames, sys.exception())

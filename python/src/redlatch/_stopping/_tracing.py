@@ -10,12 +10,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from types import CodeType, FrameType
 
+from .. import _frames
+
 Callback = Callable[[FrameType], None]
 Points = dict[CodeType, frozenset[int]]  # the offsets of instructions
 
 _TOOL = 4  # Python reserves 0, 1, 2 and 5 for other kinds of tools
 _INSTRUCTION = sys.monitoring.events.INSTRUCTION
 
+_PACKAGE = __name__.rpartition(".")[0]
 _NOWHERE: frozenset[int] = frozenset()
 
 _watches: dict[Callback, Points] = {}
@@ -44,6 +47,11 @@ def _select(code: CodeType) -> None:
         sys.monitoring.restart_events()
     else:
         sys.monitoring.set_local_events(_TOOL, code, _INSTRUCTION)
+
+
+def is_own(frame: FrameType) -> bool:
+    """Report whether a frame is in this package, whose code must not be selected."""
+    return _frames.function(frame)[0].startswith(_PACKAGE)
 
 
 def unwatch(callback: Callback) -> None:
