@@ -82,13 +82,13 @@ def test_daemon_of_a_killed_subprocess_continues(tmp_path):
 
 @pytest.mark.parametrize("place", ["main thread", "other thread"])
 @pytest.mark.parametrize("is_leaving", [True, False], ids=["waiting at its end", "interrupted"])
-def test_executors_queue_is_canceled(is_leaving, place, monkeypatch):
+def test_executors_queue_is_canceled(is_leaving, place, monkeypatch, request):
     def lose_and_outlast_the_queue(held):
         is_queued.wait()
         if is_leaving:
             until(lambda: workers._shutdown)
         lose(held)
-        until(lambda: all(call.cancelled() for call in queued))
+        until(lambda: has_ended.is_set() or all(call.cancelled() for call in queued))
 
     def job():
         with pytest.raises(redlatch.LockLost), redlatch.lock("x", ttl=LONG) as held:
@@ -101,6 +101,8 @@ def test_executors_queue_is_canceled(is_leaving, place, monkeypatch):
 
     monkeypatch.setattr("redlatch._stopping._stopper.CLEANUP_TIME", LONG)
     workers, is_queued, queued, steps = ThreadPoolExecutor(1), threading.Event(), [], []
+    has_ended = threading.Event()
+    request.addfinalizer(has_ended.set)  # after a failure, the worker would block the exit
     if place == "main thread":
         job()
     else:
