@@ -34,6 +34,7 @@ class AlreadyDone(Exception):
 def connect(package):
     timeouts = {"socket_timeout": 5, "socket_connect_timeout": 5}
     retry = package.retry.Retry(ExponentialBackoff(cap=1, base=0.05), retries=14)
+    retry.update_supported_errors([redis.ReadOnlyError])  # a failover has demoted the server
     options = {"retry": retry, "health_check_interval": 3, **timeouts}
     url = urllib.parse.urlsplit(os.environ["REDLATCH_URL"])
     if url.scheme == "redis":
