@@ -271,12 +271,6 @@ func tooFew(t *testing.T, what string, err error) {
 	}
 }
 
-func cancelled(t *testing.T) context.Context {
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	return ctx
-}
-
 // A Sentinel that announces host names can list one replica by both its name and its address.
 func TestReplicaWithTwoNamesCountsOnce(t *testing.T) {
 	t.Parallel()
