@@ -94,7 +94,7 @@ var guaranteeTests = map[string][]guaranteeTest{
 		{"Redis", "redisstore", "TestCallsSkipConnectionsToADemotedServer"},
 		{"Redis", "redisstore", "TestOneTimeoutSetsAsideAllHungConnections"},
 		{"Redis behind a proxy", "redisstore", "TestHungShardDoesNotBlockOtherRenewals"},
-		{"Sentinel", "redisstore", "TestHungSentinelDoesNotDelayRenewal"},
+		{"Sentinel", "redisstore", "TestHungSentinelDoesNotFailARenewal"},
 		{"Cluster", "redisstore", "TestHungMasterDoesNotDelayOtherRenewals"},
 		{"Redlock", "quorum", "TestHungServerIsSkipped"},
 		{"PostgreSQL", "pgstore", "TestUnresponsiveFirstHostIsSkipped"},
