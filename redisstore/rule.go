@@ -61,7 +61,8 @@ func (w write) judge(o opinion) error {
 	// A pause can outlast a short lease. A renewal therefore needs only the master that a Sentinel names
 	// now. If that Sentinel is wrong, the next renewal reaches the new master before the lock expires there.
 	skipsPause := w.renews() && (o.namesMaster() || w.afterQuery)
-	if o.provisional && !skipsPause {
+	noneWasPromoted := w.minimum == AllReplicas // each one has acknowledged the write
+	if o.provisional && !skipsPause && !noneWasPromoted {
 		return errReplicaLeft
 	}
 	return nil

@@ -223,6 +223,9 @@ func TestWhetherAWriteCounts(t *testing.T) {
 		}, "grant record", "does not acknowledge"},
 
 		{"all replicas", withSentinel, changes{minimum(AllReplicas, 1, 1)}, "", ""},
+		{"all have returned, and the client hides its Sentinels", withSentinel, changes{minimum(AllReplicas, 1, 1), respond(0), func(r *responses) {
+			r.asksSentinels, r.master.leftAt = false, ago(5*second)
+		}}, "", ""},
 		{"all, and a Sentinel knows another", withSentinel, changes{
 			minimum(AllReplicas, 2, 1), firstSentinels(1, knowsTwo),
 		}, "grant record renewal release", "SENTINEL RESET"},

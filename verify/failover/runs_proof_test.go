@@ -41,6 +41,17 @@ func (r *run) sentinels() redis.UniversalClient {
 	})
 }
 
+// withSentinels lets a store ask the Sentinels. It would otherwise pause for 13 s after a replica has left.
+func (r *run) withSentinels(o redisstore.Options) redisstore.Options {
+	o.Service = servertest.Service
+	for _, addr := range r.scenario.servers.SentinelAddrs() {
+		sentinel := redis.NewSentinelClient(&redis.Options{Addr: addr})
+		r.t.Cleanup(func() { _ = sentinel.Close() })
+		o.Sentinels = append(o.Sentinels, sentinel)
+	}
+	return o
+}
+
 func (r *run) party(client redis.UniversalClient, o redisstore.Options) party {
 	r.t.Helper()
 	store, err := redisstore.New(client, o)
@@ -157,7 +168,8 @@ func TestOneOfTwoReplicasIsNotEnough(t *testing.T) {
 		"waiting for all": {all, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRun(t, c.o)
+			r := newRun(t, none)
+			r.a = r.party(r.sentinels(), r.withSentinels(c.o))
 			r.take(r.a, time.Minute).Unlock() //nolint:errcheck // only lets the store count the replicas
 			master := r.scenario.servers.Master()
 			var replicas []*servertest.RedisServer
