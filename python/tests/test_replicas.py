@@ -69,13 +69,16 @@ def test_duplicate_of_an_unconfirmed_mark_is_not_refused(master, name):
         with pytest.raises(redlatch.Unavailable):
             client.mark(name, every=3600)
 
-    with redlatch.Client(master) as first, redlatch.Client(master) as second:
-        with ThreadPoolExecutor(3) as pool:
-            deliveries = [pool.submit(deliver, first)]
-            until(lambda: master.keys(f"lock:{name}*"))
-            deliveries += [pool.submit(deliver, client) for client in (first, second)]
-            for delivery in deliveries:
-                delivery.result()
+    with (
+        redlatch.Client(master) as first,
+        redlatch.Client(master) as second,
+        ThreadPoolExecutor(3) as pool,
+    ):
+        deliveries = [pool.submit(deliver, first)]
+        until(lambda: master.keys(f"lock:{name}*"))
+        deliveries += [pool.submit(deliver, client) for client in (first, second)]
+        for delivery in deliveries:
+            delivery.result()
 
 
 def test_denied_confirmation_does_not_end_the_conversion(private_redis_url, name):
