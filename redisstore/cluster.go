@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -48,57 +47,6 @@ func timeLeft(ctx context.Context, began lease.Instant, limit time.Duration) tim
 		return min(left, time.Until(end))
 	}
 	return left
-}
-
-// askCluster returns the opinion of a Cluster on a master whose replicas are silent. Without a response,
-// it excuses nothing.
-func askCluster(ctx context.Context, master *redis.Client) opinion {
-	pipe := master.Pipeline()
-	nodes, clock := pipe.ClusterNodes(ctx), pipe.Time(ctx)
-	askedAt := elapsed.Now()
-	if _, err := pipe.Exec(ctx); err != nil {
-		return opinion{}
-	}
-	return clusterOpinion(nodes.Val(), clock.Val(), askedAt)
-}
-
-// gossipSkew is how far in the future a Cluster's node accepts another node's report of a contact.
-const gossipSkew = 500 * time.Millisecond
-
-// clusterOpinion reads a master's response to CLUSTER NODES. clock is that master's time after askedAt.
-//
-// A replica gets the flag "fail" only from a majority of the masters, so a master that is cut off never
-// sets it.
-func clusterOpinion(nodes string, clock time.Time, askedAt lease.Instant) opinion {
-	const idField, flagsField, masterField, pongField, slotsField = 0, 2, 3, 5, 8
-	var self string
-	var contacts []time.Duration                                   // the age of the last one with each other master that votes
-	replicas, failed := make(map[string]int), make(map[string]int) // by the ID of their master
-	for line := range strings.Lines(nodes) {
-		fields := strings.Fields(line)
-		if len(fields) < slotsField {
-			continue
-		}
-		flags := strings.Split(fields[flagsField], ",")
-		switch hasSlots := len(fields) > slotsField; {
-		case slices.Contains(flags, "myself"):
-			self = fields[idField]
-		case hasSlots:
-			pong := time.Unix(0, 0).Add(milliseconds(fields[pongField]))
-			contacts = append(contacts, clock.Sub(pong)+gossipSkew)
-		}
-		replicas[fields[masterField]]++
-		if slices.Contains(flags, "fail") {
-			failed[fields[masterField]]++
-		}
-	}
-	if self == "" {
-		return opinion{}
-	}
-	return opinion{
-		replicasFailed: failed[self] > 0 && failed[self] == replicas[self],
-		inTouchAt:      askedAt.Add(-contactWithHalf(contacts)),
-	}
 }
 
 // checkKeysAreUnchanged rejects a cluster client whose hook or wrapper rewrites keys. A write that waits

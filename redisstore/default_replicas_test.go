@@ -115,7 +115,7 @@ func wantUnconfirmed(t *testing.T, s *Store, held driver.Ref, texts ...string) (
 // wantOnlyRenewals checks that a silent replica fails grants and seals, but not renewals.
 func wantOnlyRenewals(t *testing.T, s *Store, held driver.Ref, texts ...string) {
 	t.Helper()
-	if wantUnconfirmed(t, s, held, texts...) != nil { // the master's last contact may precede the silence
+	if wantUnconfirmed(t, s, held, texts...) != nil { // the voters need a few seconds to miss the replica
 		eventually(t, "a renewal", func() bool { return s.Renew(t.Context(), []driver.Ref{held})[0].Err == nil })
 	}
 }

@@ -178,7 +178,7 @@ func (g *guardedWrite) planWait(k knowledge) {
 
 // add is the [protocol.Check] of the write.
 func (g guardedWrite) add(ctx context.Context, pipe redis.Pipeliner, client protocol.Conn) protocol.Receipt {
-	var wait *protocol.Wait
+	var wait *redis.IntCmd
 	if g.awaited > 0 {
 		readTimeout := g.store.kind.ReadTimeout() // a borrowed connection does not expose its own
 		if node, ok := client.(*redis.Client); ok {
@@ -197,7 +197,7 @@ func (g guardedWrite) add(ctx context.Context, pipe redis.Pipeliner, client prot
 }
 
 // confirm returns nil if the write counts. wait and info are nil if they were not sent.
-func (g guardedWrite) confirm(ctx context.Context, wait *protocol.Wait, info *redis.StringCmd) error {
+func (g guardedWrite) confirm(ctx context.Context, wait *redis.IntCmd, info *redis.StringCmd) error {
 	w, now := g.write, elapsed.Now()
 	if info != nil {
 		var err error
@@ -223,7 +223,6 @@ func (g guardedWrite) confirm(ctx context.Context, wait *protocol.Wait, info *re
 		return wait.Err()
 	default:
 		w.acks = int(wait.Val())
-		w.appliedBy = now.Add(-wait.Timeout)
 		if w.master.Hidden {
 			g.guard.update(func(k *knowledge) { k.probe = k.probe.after(w.acks > 0, now) })
 		}

@@ -2,8 +2,6 @@ package redisstore
 
 import (
 	"context"
-	"slices"
-	"time"
 
 	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/internal/elapsed"
@@ -21,9 +19,9 @@ type opinion struct {
 
 	replicasFailed bool // writes need not wait for the master's replicas
 
-	// inTouchAt is a time since which the master has been in touch with half of the servers that vote on
-	// a failover. It was not cut off then. The time is 0 if it is unknown.
-	inTouchAt lease.Instant
+	// replicasUnreachable means that most of the servers that vote on a failover reach the master, but none
+	// of its replicas. They notice that long before they report a failure.
+	replicasUnreachable bool
 }
 
 // A standing says whether the Sentinels take a server for their master.
@@ -39,15 +37,7 @@ const (
 
 func (o opinion) namesMaster() bool { return o.standing == named || o.standing == approved }
 
-// contactWithHalf returns the time within which a voter has heard from half of all voters, including
-// itself. The rest cannot agree on a failover. others has the age of its last contact with each other one.
-func contactWithHalf(others []time.Duration) time.Duration {
-	needed := len(others) / 2
-	if needed == 0 {
-		return 0
-	}
-	return slices.Sorted(slices.Values(others))[needed-1]
-}
+func isMajority(votes, voters int) bool { return 2*votes > voters }
 
 // opinionOn returns an opinion that covers the write.
 func (g guardedWrite) opinionOn(ctx context.Context, w write) (opinion, error) {
@@ -76,7 +66,7 @@ func (g guardedWrite) requestOpinion(ctx context.Context, w write, now lease.Ins
 	askedAt := elapsed.Now()
 	var o opinion
 	if w.topology == onCluster {
-		o = askCluster(ctx, g.node)
+		o = askCluster(ctx, g.store.kind.Cluster, g.node)
 	} else {
 		o = g.store.askSentinels(ctx, w)
 	}

@@ -45,21 +45,44 @@ func TestMasterThatIsCutOffFromSentinelsRenewsNothing(t *testing.T) {
 	}
 }
 
-func TestMasterThatIsCutOffFromItsClusterRenewsNothing(t *testing.T) {
-	t.Parallel()
-	cluster := servertest.Cluster(t, servertest.ClusterConfig{NodeTimeout: 15 * time.Second, Redis: servertest.RedisConfig{Partitionable: true}})
-	s := clusterStore(t, cluster, Options{Prefix: "{lock}:"}) // one master has every name
-	master := cluster.Master("lock")
-	acquire(t, s, "stream") // a replica can acknowledge only a stream that has begun
-	eventually(t, "the replica", func() bool { return len(replicationOf(t, master).Working()) == 1 })
-	expireSurvey(s)
-	held := acquire(t, s, "held")
-
+// stallLink cuts a master off from some servers, and from no others.
+func stallLink(master *servertest.RedisServer, servers ...*servertest.RedisServer) {
 	var hosts []string
-	for _, node := range slices.DeleteFunc(slices.Clone(cluster.Nodes), func(node *servertest.RedisServer) bool { return node == master }) {
-		node.BlockFrom(master.Host())
-		hosts = append(hosts, node.Host())
+	for _, server := range servers {
+		server.BlockFrom(master.Host())
+		hosts = append(hosts, server.Host())
 	}
 	master.BlockFrom(hosts...)
+}
+
+// The lock expires on a replica that the Sentinels can promote at any time.
+func TestStalledLinkUnderSentinelRenewsNothing(t *testing.T) {
+	t.Parallel()
+	r := partitionable(t)
+	s := storeVia(t, r.Sentinels[0].Addr(), r.Sentinels[1].Addr(), r.Sentinels[2].Addr())
+	held := acquire(t, s, "held")
+	stallLink(r.Nodes[0], r.Nodes[1])
 	wantNoRenewal(t, s, held)
+}
+
+func TestMasterThatIsCutOffFromItsClusterRenewsNothing(t *testing.T) {
+	t.Parallel()
+	for name, reachesMasters := range map[string]bool{"from all nodes": false, "from its replica": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := servertest.Cluster(t, servertest.ClusterConfig{NodeTimeout: 15 * time.Second, Redis: servertest.RedisConfig{Partitionable: true}})
+			s := clusterStore(t, cluster, Options{Prefix: "{lock}:"}) // one master has every name
+			master := cluster.Master("lock")
+			acquire(t, s, "stream") // a replica can acknowledge only a stream that has begun
+			eventually(t, "the replica", func() bool { return len(replicationOf(t, master).Working()) == 1 })
+			expireSurvey(s)
+			held := acquire(t, s, "held")
+
+			staysInReach := func(node *servertest.RedisServer) bool {
+				return node == master || (reachesMasters && !replicationOf(t, node).IsReplica)
+			}
+			stallLink(master, slices.DeleteFunc(slices.Clone(cluster.Nodes), staysInReach)...)
+			wantNoRenewal(t, s, held)
+		})
+	}
 }

@@ -1,7 +1,6 @@
 package redisstore
 
 import (
-	"math"
 	"strings"
 	"time"
 
@@ -30,9 +29,8 @@ type write struct {
 	asksSentinels bool // Options.Sentinels is set
 	afterQuery    bool // just before it, the client asked a Sentinel for the master
 
-	awaited   int           // how many replicas WAIT asked for; 0 without WAIT
-	acks      int           // how many acknowledged the write
-	appliedBy lease.Instant // if WAIT timed out, a time at which the master had applied the write
+	awaited int // how many replicas WAIT asked for; 0 without WAIT
+	acks    int // how many acknowledged the write
 
 	master masterState // after WAIT
 }
@@ -123,11 +121,12 @@ func (w write) isSilent() bool {
 // checkSilence tells a failed replica from a master that is cut off, and whose replica may be promoted.
 //
 // A renewal cannot wait until the replica is declared failed, because its holder would be interrupted. It
-// counts if the master has been in touch since the silence began. An earlier contact proves nothing:
+// counts if most voters cannot reach the replica either. One that they reach can be promoted at any time:
 //
 //	 0 s  a renewal reaches the replica, where the lock expires at 30 s
-//	 9 s  the master and the holder are cut off
-//	10 s  a Sentinel still vouches for the master, so the holder would trust a renewal until 40 s
+//	 1 s  the link to the replica stalls, but the voters still reach both servers
+//	20 s  the master applies a renewal, which the holder would trust until 50 s
+//	21 s  the master and the holder are cut off
 //	30 s  the promoted replica grants the lock to another holder
 //
 // Behind one address, nobody can tell. A failed replica is much more likely, so the renewal counts.
@@ -138,8 +137,7 @@ func (w write) checkSilence(o opinion) error {
 	if w.awaited == 0 { // the replica is new, or has recovered
 		return protocol.ErrRepeat
 	}
-	isInTouch := o.inTouchAt != 0 && o.inTouchAt > w.silentSince()
-	if w.renews() && (isInTouch || w.topology == behindOneAddress) {
+	if w.renews() && (o.replicasUnreachable || w.topology == behindOneAddress) {
 		return nil
 	}
 	var addrs []string
@@ -147,20 +145,6 @@ func (w write) checkSilence(o opinion) error {
 		addrs = append(addrs, replica.Addr)
 	}
 	return &TooFewReplicasError{Need: 1, silent: strings.Join(addrs, ", ")}
-}
-
-// healthyLag is the highest lag of a replica that is not silent. It acknowledges every second, the master
-// counts whole seconds, and both can be late.
-const healthyLag = 3 * time.Second
-
-// silentSince returns a time at which all working replicas had fallen silent.
-func (w write) silentSince() lease.Instant {
-	lag := time.Duration(math.MaxInt64)
-	for _, replica := range w.master.Working() {
-		lag = min(lag, replica.Lag)
-	}
-	// INFO follows WAIT, so the lag was measured up to protocol.MaxWait after appliedBy.
-	return w.appliedBy.Add(-max(lag-healthyLag-protocol.MaxWait, 0))
 }
 
 // needsOpinion reports whether anybody can add to the master's responses.

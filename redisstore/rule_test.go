@@ -22,7 +22,8 @@ type responses struct {
 	write
 
 	sentinels []*sentinelView // those that respond
-	nodes     string          // CLUSTER NODES
+	listed    int             // how many were asked
+	masters   []*masterView   // those that respond; the first has applied the write
 }
 
 // A sentinelView has the responses of one Sentinel.
@@ -52,7 +53,8 @@ func healthyResponses(where topology, purpose protocol.Write) *responses {
 			master: seen("master"), replicas: []map[string]string{seen("replica")}, others: []map[string]string{seen("s2"), seen("s3")},
 		})
 	}
-	clusterSees(100*time.Millisecond, "slave")(r)
+	r.listed = len(r.sentinels)
+	clusterOf(3)(r)
 	return r
 }
 
@@ -61,13 +63,17 @@ func (r *responses) decide() error {
 	switch {
 	case !r.needsOpinion():
 	case r.topology == onCluster:
-		o = clusterOpinion(r.nodes, clusterClock, ruleNow)
+		var reports []clusterReport
+		for _, m := range r.masters {
+			reports = append(reports, newClusterReport(m.nodes(), clusterClock))
+		}
+		o = clusterVote(reports[0], reports[1:])
 	default:
 		var reports []sentinelReport
 		for _, s := range r.sentinels {
-			reports = append(reports, newSentinelReport(s.master, s.replicas, s.others, ruleNow))
+			reports = append(reports, newSentinelReport(s.master, s.replicas, s.others))
 		}
-		o = vote(reports, 3, r.write, ruleNow)
+		o = vote(reports, r.listed, r.write, ruleNow)
 	}
 	o.askedAt = ruleNow
 	return r.judge(o)
@@ -76,13 +82,8 @@ func (r *responses) decide() error {
 // A change alters healthy responses.
 type change = func(*responses)
 
-// silentFor makes WAIT time out after a second, and reports that lag.
-func silentFor(lag time.Duration) change {
-	return func(r *responses) {
-		r.acks, r.appliedBy = 0, ago(time.Second)
-		r.master.Replicas[0].Lag = lag
-	}
-}
+// silent makes WAIT time out.
+func silent(r *responses) { r.acks = 0 }
 
 func replicaLeft(since time.Duration) change {
 	return func(r *responses) {
@@ -99,6 +100,18 @@ func newProcess(r *responses) {
 
 func respond(n int) change { return func(r *responses) { r.sentinels = r.sentinels[:n] } }
 
+// lists makes the URL name only n Sentinels.
+func lists(n int) change {
+	return func(r *responses) { r.sentinels, r.listed = r.sentinels[:n], n }
+}
+
+func twoSentinels(r *responses) {
+	lists(2)(r)
+	for _, s := range r.sentinels {
+		s.others = s.others[:1]
+	}
+}
+
 // firstSentinels changes the views of n Sentinels.
 func firstSentinels(n int, alter func(*sentinelView)) change {
 	return func(r *responses) {
@@ -110,6 +123,7 @@ func firstSentinels(n int, alter func(*sentinelView)) change {
 
 func promotes(s *sentinelView)      { s.replicas[0]["flags"] = "slave,promoted" }
 func seesFailure(s *sentinelView)   { s.replicas[0]["flags"] = "slave,s_down" }
+func missesReplica(s *sentinelView) { s.replicas[0]["last-ok-ping-reply"] = "3000" }
 func knowsTwo(s *sentinelView)      { s.replicas = append(s.replicas, seen("second")) }
 func lacksIdentity(s *sentinelView) { s.master["runid"] = "" }
 
@@ -127,16 +141,67 @@ func masterReplied(ms string) func(*sentinelView) {
 
 var clusterClock = time.Unix(1_800_000_000, 0)
 
-// clusterSees sets when the master last heard from one of two other masters, and its replica's flags.
-func clusterSees(contact time.Duration, flags string) change {
-	return func(r *responses) {
-		recent, pong := clusterClock.UnixMilli(), clusterClock.Add(-contact).UnixMilli()
-		r.nodes = fmt.Sprintf("a h:1@2 myself,master - 0 %d 1 connected 0-5000\n", recent) +
-			fmt.Sprintf("b h:3@4 master - 0 %d 2 connected 5001-10000\n", pong) +
-			"c h:5@6 master - 0 0 3 connected 10001-16383\n" +
-			fmt.Sprintf("d h:7@8 %s a 0 %d 1 connected\n", flags, pong) +
-			fmt.Sprintf("e h:9@10 slave b 0 %d 2 connected\n", recent) // it has no vote
+// A masterView is what one of a Cluster's masters knows. The first master has the only replica.
+type masterView struct {
+	self, masters int
+
+	replicaFlags            string
+	replicaPing, masterPing time.Duration // for how long a ping has been unanswered
+	seesPromotion           bool
+}
+
+// nodes returns its response to CLUSTER NODES.
+func (m *masterView) nodes() string {
+	var text strings.Builder
+	add := func(id, flags, follows string, ping time.Duration, slots string) {
+		var sent int64
+		if ping > 0 {
+			sent = clusterClock.Add(-ping).UnixMilli()
+		}
+		fmt.Fprintf(&text, "%s h:1@2 %s %s %d 1 1 connected %s\n", id, flags, follows, sent, slots)
 	}
+	for i := range m.masters {
+		flags, ping, slots := "master", time.Duration(0), fmt.Sprintf("%d0-%d9", i, i)
+		if i == m.self {
+			flags = "myself,master"
+		}
+		if i == 0 {
+			ping = m.masterPing
+		}
+		if i == 0 && m.seesPromotion {
+			slots = ""
+		}
+		add(fmt.Sprint("m", i), flags, "-", ping, slots)
+	}
+	add("replica", m.replicaFlags, "m0", m.replicaPing, "")
+	add("new", "master", "-", 0, "[7-<-m0]") // it has no vote
+	return text.String()
+}
+
+func clusterOf(masters int) change {
+	return func(r *responses) {
+		r.masters = nil
+		for i := range masters {
+			r.masters = append(r.masters, &masterView{self: i, masters: masters, replicaFlags: "slave"})
+		}
+	}
+}
+
+func mastersRespond(n int) change { return func(r *responses) { r.masters = r.masters[:n] } }
+
+// firstMasters changes the views of n masters.
+func firstMasters(n int, alter func(*masterView)) change {
+	return func(r *responses) {
+		for _, m := range r.masters[:n] {
+			alter(m)
+		}
+	}
+}
+
+func pingsInVain(m *masterView) { m.replicaPing = 3 * time.Second }
+
+func flagsReplica(flags string) func(*masterView) {
+	return func(m *masterView) { m.replicaFlags = flags }
 }
 
 // minimum sets Options.Replicas, and how many replicas were awaited and have acknowledged the write.
@@ -163,7 +228,7 @@ func TestWhetherAWriteCounts(t *testing.T) {
 		because  string // a part of their error
 	}{
 		{"an acknowledgment", behindOneAddress, nil, "", ""},
-		{"a silent replica", behindOneAddress, changes{silentFor(second)}, "grant record", "replica:6379 does not acknowledge"},
+		{"a silent replica", behindOneAddress, changes{silent}, "grant record", "replica:6379 does not acknowledge"},
 		{"a replica has left", behindOneAddress, changes{replicaLeft(0)}, "", ""},
 		{"a minimum is met", behindOneAddress, changes{minimum(2, 2, 2)}, "", ""},
 		{"a minimum is missed", behindOneAddress, changes{minimum(2, 2, 1)}, "grant record renewal release", "only 1 of 2"},
@@ -208,19 +273,22 @@ func TestWhetherAWriteCounts(t *testing.T) {
 			replicaLeft(time.Minute), firstSentinels(3, masterReplied("9000")),
 		}, "grant record renewal", "cut off"},
 
-		{"a silent replica", withSentinel, changes{silentFor(second)}, "grant record", "does not acknowledge"},
-		{"one Sentinel reports it as failed", withSentinel, changes{silentFor(second), firstSentinels(1, seesFailure)}, "grant record", "does not acknowledge"},
-		{"two report it as failed", withSentinel, changes{silentFor(second), firstSentinels(2, seesFailure)}, "", ""},
-		{"silence, and no Sentinel responds", withSentinel, changes{silentFor(9 * second), respond(0)}, "grant record renewal", "does not acknowledge"},
-		{"a Sentinel has just been cut off with the master", withSentinel, changes{
-			silentFor(second), respond(1), firstSentinels(1, othersReport("last-ok-ping-reply", "1500")),
-		}, "grant record renewal", "does not acknowledge"},
-		{"the master has just been cut off", withSentinel, changes{
-			silentFor(second), firstSentinels(3, masterReplied("1500")),
-		}, "grant record renewal", "does not acknowledge"},
-		{"the replica fell silent before that reply", withSentinel, changes{
-			silentFor(9 * second), firstSentinels(3, masterReplied("1500")),
-		}, "grant record", "does not acknowledge"},
+		{"only the link to the replica stalls", withSentinel, changes{silent}, "grant record renewal", "does not acknowledge"},
+		{"one Sentinel misses the replica", withSentinel, changes{silent, firstSentinels(1, missesReplica)}, "grant record renewal", "does not acknowledge"},
+		{"two miss it", withSentinel, changes{silent, firstSentinels(2, missesReplica)}, "grant record", "does not acknowledge"},
+		{"two miss it, and the third is down", withSentinel, changes{silent, respond(2), firstSentinels(2, missesReplica)}, "grant record", "does not acknowledge"},
+		{"they reach another replica", withSentinel, changes{silent, firstSentinels(3, missesReplica), firstSentinels(3, knowsTwo)}, "grant record renewal", "does not acknowledge"},
+		{"they miss the master too", withSentinel, changes{
+			silent, firstSentinels(3, missesReplica), firstSentinels(3, masterReplied("3000")),
+		}, "grant record renewal", "cut off"},
+		{"one Sentinel reports it as failed", withSentinel, changes{silent, firstSentinels(1, seesFailure)}, "grant record renewal", "does not acknowledge"},
+		{"two report it as failed", withSentinel, changes{silent, firstSentinels(2, seesFailure)}, "", ""},
+		{"silence, and no Sentinel responds", withSentinel, changes{silent, respond(0)}, "grant record renewal", "does not acknowledge"},
+		{"a Sentinel has just been cut off with the master", withSentinel, changes{silent, respond(1), firstSentinels(1, missesReplica)}, "grant record renewal", "does not acknowledge"},
+		{"the same, and only it is listed", withSentinel, changes{silent, lists(1), firstSentinels(1, missesReplica)}, "grant record renewal", "does not acknowledge"},
+		{"two are listed, and miss the replica", withSentinel, changes{silent, lists(2), firstSentinels(2, missesReplica)}, "grant record", "does not acknowledge"},
+		{"one of two Sentinels is cut off with the master", withSentinel, changes{silent, twoSentinels, respond(1), firstSentinels(1, missesReplica)}, "grant record renewal", "does not acknowledge"},
+		{"both of two miss the replica", withSentinel, changes{silent, twoSentinels, firstSentinels(2, missesReplica)}, "grant record", "does not acknowledge"},
 
 		{"all replicas", withSentinel, changes{minimum(AllReplicas, 1, 1)}, "", ""},
 		{"all have returned, and the client hides its Sentinels", withSentinel, changes{minimum(AllReplicas, 1, 1), respond(0), func(r *responses) {
@@ -235,12 +303,29 @@ func TestWhetherAWriteCounts(t *testing.T) {
 		{"all, and no Sentinel has responded", withSentinel, changes{minimum(AllReplicas, 1, 1), respond(0)}, "grant record renewal release", "no Sentinel lists"},
 
 		{"an acknowledgment", onCluster, nil, "", ""},
-		{"a silent replica", onCluster, changes{silentFor(second)}, "grant record", "does not acknowledge"},
-		{"it has failed", onCluster, changes{silentFor(second), clusterSees(0, "slave,fail")}, "", ""},
-		{"the master has just been cut off", onCluster, changes{silentFor(second), clusterSees(second, "slave")}, "grant record renewal", "does not acknowledge"},
-		{"it was cut off earlier", onCluster, changes{silentFor(9 * second), clusterSees(8*second, "slave,fail?")}, "grant record renewal", "does not acknowledge"},
-		{"the replica fell silent before a contact", onCluster, changes{silentFor(9 * second), clusterSees(4*second, "slave")}, "grant record", "does not acknowledge"},
-		{"no nodes are listed", onCluster, changes{silentFor(9 * second), func(r *responses) { r.nodes = "" }}, "grant record renewal", "does not acknowledge"},
+		{"only the link to the replica stalls", onCluster, changes{silent}, "grant record renewal", "does not acknowledge"},
+		{"only its master misses the replica", onCluster, changes{silent, firstMasters(1, pingsInVain)}, "grant record renewal", "does not acknowledge"},
+		{"two masters miss it", onCluster, changes{silent, firstMasters(2, pingsInVain)}, "grant record", "does not acknowledge"},
+		{"two suspect it", onCluster, changes{silent, firstMasters(2, flagsReplica("slave,fail?"))}, "grant record", "does not acknowledge"},
+		{"all have just pinged it", onCluster, changes{silent, firstMasters(3, func(m *masterView) { m.replicaPing = second })}, "grant record renewal", "does not acknowledge"},
+		{"it has failed", onCluster, changes{silent, mastersRespond(1), firstMasters(1, flagsReplica("slave,fail"))}, "", ""},
+		{"the master is cut off", onCluster, changes{silent, mastersRespond(1), firstMasters(1, flagsReplica("slave,fail?"))}, "grant record renewal", "does not acknowledge"},
+		{"the second master misses the first too", onCluster, changes{
+			silent, firstMasters(2, pingsInVain), func(r *responses) { r.masters[1].masterPing = 3 * second },
+		}, "grant record renewal", "does not acknowledge"},
+		{"the second master knows of a failover", onCluster, changes{
+			silent, firstMasters(2, pingsInVain), func(r *responses) { r.masters[1].seesPromotion = true },
+		}, "grant record renewal", "does not acknowledge"},
+		{"one master responds twice", onCluster, changes{
+			silent, firstMasters(1, pingsInVain), func(r *responses) { r.masters[1] = r.masters[0] },
+		}, "grant record renewal", "does not acknowledge"},
+		{"one of two masters is cut off", onCluster, changes{silent, clusterOf(2), mastersRespond(1), firstMasters(1, pingsInVain)}, "grant record renewal", "does not acknowledge"},
+		{"both of two miss the replica", onCluster, changes{silent, clusterOf(2), firstMasters(2, pingsInVain)}, "grant record", "does not acknowledge"},
+		{"the only master misses the replica", onCluster, changes{silent, clusterOf(1), firstMasters(1, pingsInVain)}, "grant record", "does not acknowledge"},
+		{"the only master reaches it", onCluster, changes{silent, clusterOf(1)}, "grant record renewal", "does not acknowledge"},
+		{"no masters are listed", onCluster, changes{
+			silent, firstMasters(3, pingsInVain), func(r *responses) { r.masters[0].masters = 0 },
+		}, "grant record renewal", "does not acknowledge"},
 	} {
 		var failed []string
 		for i, kind := range strings.Fields(all) {
@@ -286,7 +371,7 @@ func TestWhenAnOpinionIsRequestedAgain(t *testing.T) {
 		{"an approval of a release", protocol.Release, unchanged, approved, time.Minute},
 		{"a replica has left", protocol.Release, replicaLeft(100 * time.Millisecond), approved, 100 * time.Millisecond},
 		{"without replicas", protocol.Grant, replicaLeft(time.Minute), approved, approvalLife},
-		{"a silent replica", protocol.Extension, silentFor(0), approved, objectionLife},
+		{"a silent replica", protocol.Extension, silent, approved, objectionLife},
 		{"an objection", protocol.Grant, unchanged, replaced, objectionLife},
 		{"a count of all replicas", protocol.Grant, minimum(AllReplicas, 1, 1), approved, countLife},
 	} {

@@ -37,25 +37,22 @@ type sentinelReport struct {
 	// replicasFailed means that the Sentinel knows a replica, and that all of them have failed.
 	replicasFailed bool
 
+	// replicasUnreachable means that it knows a replica, and that none of them replies to its pings.
+	replicasUnreachable bool
+
 	// informed means that no failover can be under way without this Sentinel. Either it knows no replica,
 	// or it reaches the master and is in touch with half of the Sentinels.
 	informed bool
-
-	// inTouchAt is a time since which the master and half of the Sentinels have replied to this one.
-	inTouchAt lease.Instant
 }
 
-// newSentinelReport reads a Sentinel's responses to SENTINEL MASTER, REPLICAS and SENTINELS, which were
-// requested at askedAt.
-func newSentinelReport(master map[string]string, replicas, others []map[string]string, askedAt lease.Instant) sentinelReport {
+// newSentinelReport reads a Sentinel's responses to SENTINEL MASTER, REPLICAS and SENTINELS.
+func newSentinelReport(master map[string]string, replicas, others []map[string]string) sentinelReport {
 	if i := slices.IndexFunc(replicas, func(r map[string]string) bool { return hasFlag(r, "promoted") }); i >= 0 {
 		master = replicas[i]
 	}
 	r := sentinelReport{master: master, listedReplicas: replicas, sentinels: len(others) + 1}
-	var contacts []time.Duration
 	outOfTouch := 0
 	for _, other := range others {
-		contacts = append(contacts, pingAge(other))
 		if !isReachable(other) {
 			r.unreachable = append(r.unreachable, other["runid"])
 		}
@@ -66,7 +63,8 @@ func newSentinelReport(master map[string]string, replicas, others []map[string]s
 	slices.Sort(r.unreachable)
 	r.isolated = 2*len(r.unreachable) > r.sentinels
 	r.informed = len(replicas) == 0 || (isReachable(master) && 2*outOfTouch <= r.sentinels)
-	r.inTouchAt = askedAt.Add(-max(pingAge(master), contactWithHalf(contacts)))
+	replies := func(replica map[string]string) bool { return pingAge(replica) <= maxPingAge }
+	r.replicasUnreachable = len(replicas) > 0 && !slices.ContainsFunc(replicas, replies)
 	r.replicasFailed = len(replicas) > 0 && !slices.ContainsFunc(replicas, mayWork)
 	r.replicas = countReplicas(slices.DeleteFunc(slices.Clone(replicas), func(r map[string]string) bool {
 		return hasFlag(r, "promoted") || hasFlag(r, "s_down") || r["master-link-status"] != "ok"

@@ -43,7 +43,9 @@ func vote(reports []sentinelReport, listed int, w write, now lease.Instant) opin
 
 	t := count(identified, m, now)
 	o.standing = t.standing
-	o.inTouchAt = t.inTouchAt
+
+	// Every Sentinel is a voter here, because one that was not asked may reach a replica and promote it.
+	o.replicasUnreachable = isMajority(t.unreachableVotes, max(t.sentinels, listed))
 
 	// A Sentinel also reports a healthy replica as failed if only their connection is broken.
 	voters := min(t.sentinels, listed)
@@ -61,12 +63,12 @@ func vote(reports []sentinelReport, listed int, w write, now lease.Instant) opin
 
 // A tally sums up the reports of Sentinels of which none objects to a master.
 type tally struct {
-	standing  standing
-	inTouchAt lease.Instant // the latest of an informed Sentinel
+	standing standing
 
-	approvals    int // from informed Sentinels that name the master
-	failedVotes  int // the approvals that report all replicas as failed
-	workingVotes int // from any Sentinel that sees a replica work
+	approvals        int // from informed Sentinels that name the master
+	failedVotes      int // the approvals that report all replicas as failed
+	unreachableVotes int // the approvals that reach no replica
+	workingVotes     int // from any Sentinel that sees a replica work
 
 	sentinels, replicas int // the most that a Sentinel that names the master knows
 }
@@ -87,7 +89,9 @@ func count(reports []sentinelReport, m masterState, now lease.Instant) tally {
 			continue
 		}
 		t.approvals++
-		t.inTouchAt = max(t.inTouchAt, r.inTouchAt)
+		if r.replicasUnreachable {
+			t.unreachableVotes++
+		}
 		if r.replicasFailed {
 			t.failedVotes++
 		}

@@ -58,7 +58,6 @@ func (s *Store) querySentinels(ctx context.Context, run string) (reports []senti
 
 // querySentinel returns an empty report if the Sentinel does not respond, or denies a command.
 func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service string) sentinelReport {
-	askedAt := elapsed.Now()
 	// A failover that ends between the first two calls is then visible in one of them.
 	replicas, err := sentinel.Replicas(ctx, service).Result()
 	if err != nil {
@@ -72,7 +71,7 @@ func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service 
 	if err != nil {
 		return sentinelReport{}
 	}
-	return newSentinelReport(master, replicas, others, askedAt)
+	return newSentinelReport(master, replicas, others)
 }
 
 // isConfirmedByAllReachable reports whether most Sentinels name the run ID, and agree that they cannot

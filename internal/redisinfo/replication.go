@@ -23,9 +23,8 @@ type Replication struct {
 // A Replica is a server that is connected to the master.
 type Replica struct {
 	Addr    string
-	Online  bool          // the master has sent its first copy
-	Working bool          // it has also loaded that copy and acknowledged the stream
-	Lag     time.Duration // since its last acknowledgment, in whole seconds
+	Online  bool // the master has sent its first copy
+	Working bool // it has also loaded that copy and acknowledged the stream
 }
 
 // Replication returns that section. It skips backups (redis-cli --rdb), which have port=0, and the
@@ -47,7 +46,6 @@ func (f Fields) Replication() Replication {
 		}
 		replica := Replica{Addr: net.JoinHostPort(f.Part(name, "ip"), port), Online: state == "online"}
 		replica.Working = replica.Online && offset != "" && offset != "0"
-		replica.Lag, _ = seconds(f.Part(name, "lag"))
 		r.Replicas = append(r.Replicas, replica)
 	}
 

@@ -21,7 +21,7 @@ func TestReplication(t *testing.T) {
 	if r.ID != "abc" || r.IsReplica || len(r.Replicas) != 4 || r.Online() != 3 {
 		t.Errorf("Replication = %+v, want a master with four replicas, of which three are online", r)
 	}
-	want := []Replica{{Addr: "10.0.0.2:6379", Online: true, Working: true}, {Addr: "[::1]:6380", Online: true, Working: true, Lag: 7 * time.Second}}
+	want := []Replica{{Addr: "10.0.0.2:6379", Online: true, Working: true}, {Addr: "[::1]:6380", Online: true, Working: true}}
 	if got := r.Working(); !slices.Equal(got, want) {
 		t.Errorf("Working = %v, want %v", got, want)
 	}

@@ -57,9 +57,27 @@ var replicaMutants = []Mutant{
 		Dir: "redisstore", Run: "TestDefaultRuleBehindOneAddress/the_only_replica_hangs",
 	},
 	{
-		Name: "a contact before the silence excuses a renewal",
+		Name: "a renewal counts although the voters reach the replica",
 		File: "redisstore/rule.go", Func: "write.checkSilence",
-		Old: " && o.inTouchAt > w.silentSince()", New: "",
+		Old: "o.replicasUnreachable ||", New: "true ||",
+		Dir: "redisstore", Run: "TestWhetherAWriteCounts",
+	},
+	{
+		Name: "half of the voters excuse a renewal",
+		File: "redisstore/opinion.go", Func: "isMajority",
+		Old: "2*votes > voters", New: "2*votes >= voters",
+		Dir: "redisstore", Run: "TestWhetherAWriteCounts",
+	},
+	{
+		Name: "only the listed Sentinels vote on a renewal",
+		File: "redisstore/sentinel_vote.go", Func: "vote",
+		Old: "max(t.sentinels, listed)", New: "listed",
+		Dir: "redisstore", Run: "TestWhetherAWriteCounts",
+	},
+	{
+		Name: "a master of a Cluster vouches for one that it cannot reach",
+		File: "redisstore/cluster_vote.go", Func: "clusterReport.reachesOnlyMaster",
+		Old: " && mayReach(master)", New: "",
 		Dir: "redisstore", Run: "TestWhetherAWriteCounts",
 	},
 	{

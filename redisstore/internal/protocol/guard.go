@@ -64,18 +64,11 @@ var ErrRepeat = errors.New("the master's state changed before a replica had conf
 // MaxWait is the longest timeout of WAIT.
 const MaxWait = time.Second
 
-// A Wait is a queued WAIT.
-type Wait struct {
-	*redis.IntCmd
-
-	Timeout time.Duration
-}
-
 // QueueWait queues a WAIT for n replicas, which lasts at most timeout.
 //
 // It also ends before the deadline and before the read timeout, so that missing replicas do not
 // look like an unresponsive server. Its timeout is never 0, which means forever.
-func QueueWait(ctx context.Context, pipe redis.Pipeliner, n int, timeout, readTimeout time.Duration) *Wait {
+func QueueWait(ctx context.Context, pipe redis.Pipeliner, n int, timeout, readTimeout time.Duration) *redis.IntCmd {
 	if readTimeout > 0 {
 		timeout = min(timeout, readTimeout/2)
 	}
@@ -85,5 +78,5 @@ func QueueWait(ctx context.Context, pipe redis.Pipeliner, n int, timeout, readTi
 	timeout = max(timeout.Truncate(time.Millisecond), time.Millisecond)
 	cmd := redis.NewIntCmd(ctx, "wait", n, timeout.Milliseconds())
 	_ = pipe.Process(ctx, cmd) // the command records any error
-	return &Wait{IntCmd: cmd, Timeout: timeout}
+	return cmd
 }
