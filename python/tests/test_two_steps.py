@@ -3,8 +3,11 @@
 import asyncio
 import contextlib
 import itertools
+import os
 import queue
 import sqlite3
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -14,6 +17,7 @@ import pytest
 import redlatch
 from redlatch._stopping import _interrupt
 from redlatch._stopping._interrupt import Interrupter
+from redlatch._system import _platform
 from scripted import LEASE, NEVER, error, near, ok
 from support import LONG, TimedCache, command, lose, until, wait_until_traced
 
@@ -162,6 +166,73 @@ def test_ordinary_handler_rolls_back(run):
     assert run(transfer) == []
 
 
+def test_handler_of_keyboard_interrupt_keeps_the_first_interrupt_from_others():
+    failures = []
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x", ttl=LONG) as held:
+        try:
+            lose(held)
+            until(lambda: False)
+        except KeyboardInterrupt:
+            raise
+        except Exception as error:
+            failures.append(error)
+    assert failures == []
+
+
+def log_and_continue(work):
+    try:
+        work()
+    except Exception as error:
+        return error  # a retry library also keeps the exception
+
+
+def suppress_and_continue(work):
+    with contextlib.suppress(Exception):
+        work()
+
+
+@on_each_thread
+@pytest.mark.parametrize("swallow", [log_and_continue, suppress_and_continue])
+@pytest.mark.parametrize("cause_loss", [break_lock, lose], ids=["first step", "second step"])
+def test_block_that_swallows_the_first_interrupt_does_not_commit(cause_loss, swallow, run):
+    def add_lines(database, held):
+        for line in itertools.count():
+            database.execute("INSERT INTO lines VALUES (?)", [line])
+            if line == 1:
+                cause_loss(held)
+                wait_until_traced(held)
+
+    def invoice():
+        with contextlib.closing(sqlite3.connect(":memory:")) as database:
+            database.execute("CREATE TABLE lines (number)")
+            with pytest.raises(redlatch.LockLost), redlatch.lock("x", **PATIENT) as held, database:
+                swallow(partial(add_lines, database, held))
+            return database.execute("SELECT count(*) FROM lines").fetchone()
+
+    assert run(invoice) == (0,)
+
+
+@on_each_thread
+@pytest.mark.parametrize("cause_loss", [break_lock, lose], ids=["first step", "second step"])
+def test_block_stops_at_the_end_of_the_handler_that_swallows(cause_loss, run):
+    def work():
+        steps = []
+        with pytest.raises(redlatch.LockLost), redlatch.lock("x", **PATIENT) as held:
+            try:
+                try:
+                    for item in itertools.count():
+                        if item == 1:
+                            cause_loss(held)
+                except ValueError:
+                    steps += ["another handler"]
+            except Exception:
+                steps.append("logged")
+            steps += ["published"]  # no call precedes it
+        return steps
+
+    assert run(work) == ["logged"]
+
+
 def test_first_interrupt_does_not_count_as_an_inner_jobs_failure(agent):
     agent.reply("check", error("lost"))
     outer = redlatch.lock("x")
@@ -245,6 +316,41 @@ def test_call_into_a_fragile_client_always_returns(package, run, monkeypatch):
     assert run(lambda: request_during_loss(client(package))) == ["returned"]
 
 
+RETRYING = """
+def retry(request, note):
+    try:
+        request()
+    except Exception:
+        pass
+    note("retried")
+"""
+
+
+@on_each_thread
+def test_library_that_swallows_the_first_interrupt_gets_no_more_time(run, monkeypatch):
+    def request(held):
+        lose(held)
+        while True:
+            abs(1)
+
+    def work():
+        steps = []
+        with pytest.raises(redlatch.LockLost), redlatch.lock("x", ttl=LONG) as held:
+            installed("retrying", RETRYING)["retry"](partial(request, held), steps.append)
+        return steps
+
+    monkeypatch.setattr(_interrupt, "LIBRARY_TIME", LONG)
+    assert run(work) == []
+
+
+@pytest.mark.parametrize(("time_left", "library_time"), [(5, 4.5), (2, 1.9), (1, 0.9), (0, 1)])
+def test_librarys_time_ends_before_the_lease(agent, time_left, library_time, monkeypatch):
+    monkeypatch.setattr(Interrupter, "_run_steps", lambda _: None)
+    interrupter, lost_at = Interrupter(None), _platform.now()
+    interrupter.fire(stop_by=lost_at + time_left)
+    assert interrupter._library_deadline - lost_at == pytest.approx(library_time)
+
+
 @pytest.mark.parametrize("function", ["acquire", "release", "close"])
 def test_librarys_function_with_a_fragile_name_is_completed(function, monkeypatch):
     monkeypatch.setattr(_interrupt, "LIBRARY_TIME", 0)
@@ -293,6 +399,37 @@ def test_installed_application_is_not_a_library(form, monkeypatch):
     assert charged == recorded == [0, 1]
     with pytest.raises(redlatch.LockLost):
         call("close", lambda: lose(held("close")))
+
+
+MAIN = """
+import redlatch, shop.billing, support
+
+def charge(customer):
+    charged.append(customer)
+    if customer == 1:
+        support.command("break", held.name, "--yes", "--reason", "test")
+        support.wait_until_traced(held)
+
+charged, recorded = [], []
+try:
+    with redlatch.lock("x", ttl=support.LONG, margin=support.LONG / 4) as held:
+        shop.billing.bill(range(5), charge, recorded.append)
+except redlatch.LockLost:
+    print(charged == recorded == [0, 1])
+"""
+
+
+def test_installed_application_that_runs_as_main_is_not_a_library(tmp_path):
+    package = tmp_path / "site-packages" / "shop"
+    package.mkdir(parents=True)
+    (package / "__init__.py").touch()
+    (package / "billing.py").write_text(APPLICATION)
+    (package / "__main__.py").write_text(MAIN)
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    output = subprocess.check_output(
+        [sys.executable, "-m", "shop"], cwd=package.parent, env=environment, text=True
+    )
+    assert output.strip() == "True"
 
 
 @pytest.mark.unix

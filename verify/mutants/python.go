@@ -119,6 +119,18 @@ var pythonMutants = []Mutant{
 		Pytest: "test_two_steps.py::test_ordinary_handler_rolls_back",
 	},
 	{
+		Name: "a swallowed interrupt is not repeated at the end of its handler",
+		File: "python/src/redlatch/_stopping/_bytecode.py", Func: "Bytecode._points_after_handlers",
+		Old: "points.append(following.offset)", New: "pass",
+		Pytest: "test_two_steps.py::test_block_stops_at_the_end_of_the_handler_that_swallows",
+	},
+	{
+		Name: "a library's call outlasts the lease",
+		File: "python/src/redlatch/_stopping/_interrupt.py", Func: "Interrupter._start",
+		Old: "now < stop_by", New: "False",
+		Pytest: "test_two_steps.py::test_librarys_time_ends_before_the_lease",
+	},
+	{
 		Name: "a library's call gets no time",
 		File: "python/src/redlatch/_stopping/_interrupt.py", Func: "Interrupter._awaits_library",
 		Old: "is_library and", New: "False and",

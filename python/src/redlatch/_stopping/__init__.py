@@ -11,7 +11,8 @@ the lease ends, and says until when nobody else can get the lock. With the defau
     4.5 s    That call is interrupted too.
     5 s      The lease can end, and another holder can begin.
 
-If the lock is already gone, or the agent has exited, the second step begins at once.
+If the lock is already gone, or the agent has exited, the second step begins at once. It also begins
+when the first has raised its exception. With a shorter margin, a library's call gets less time.
 
 Ordinary code can swallow an exception, so each step repeats it until the block exits. Code that
 handles the exception gets 3 s to clean up.

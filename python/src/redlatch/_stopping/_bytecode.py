@@ -43,7 +43,8 @@ class Bytecode:
     @cached_property
     def safe_points(self) -> frozenset[int]:
         """The instructions before which an exception skips no finally clause or __exit__."""
-        return frozenset([*self._points_after_calls(), *self._points_in_loops()])
+        points = self._points_after_calls(), self._points_after_handlers(), self._points_in_loops()
+        return frozenset().union(*points)
 
     @cached_property
     def loops(self) -> list[Loop]:
@@ -141,6 +142,15 @@ class Bytecode:
                 if following.opname not in _BEFORE_TRY:
                     break
             points += candidates[-1:]
+        return points
+
+    def _points_after_handlers(self) -> list[int]:
+        """Return an offset after each handler that ends an exception instead of passing it on."""
+        points = []
+        for each, following in pairwise(self._instructions):
+            ends_exception = each.opname == "POP_EXCEPT" and following.opname != "RERAISE"
+            if ends_exception and self.handlers(each.offset) == self.handlers(following.offset):
+                points.append(following.offset)
         return points
 
     def _points_in_loops(self) -> list[int]:

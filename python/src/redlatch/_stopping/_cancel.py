@@ -46,7 +46,7 @@ class Canceller(Stopper):
         self._cancelled = False
         self._requests_at_entry = self._requests_at_loss = task.cancelling()
 
-    def _start(self) -> None:
+    def _start(self, stop_by: float) -> None:
         self._task.get_loop().call_soon_threadsafe(self._cancel)
 
     def _cancel(self) -> None:
@@ -70,7 +70,7 @@ class Canceller(Stopper):
         self._first_step = self._first_step or FirstStep(self._extent, self._between_iterations)
         self._first_step.watch(self._extent.select(reversed(list(suspended_frames(self._task)))))
 
-    def _between_iterations(self) -> None:
+    def _between_iterations(self, frames: list[FrameType]) -> None:
         """Raise the exception here. Task.cancel would deliver it in the next item's first await."""
         import asyncio
 

@@ -67,7 +67,7 @@ class Extent:
         if not frames:
             return []
         module = getattr(self._function, "__module__", None) or _frames.function(frames[-1])[0]
-        application = module.partition(".")[0]
+        application = _libraries.package_of(module)
         return [frame for frame in frames if not _libraries.is_library(frame, application)]
 
 

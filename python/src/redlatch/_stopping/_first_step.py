@@ -15,10 +15,12 @@ from ._extent import Extent
 class FirstStep:
     """Calls stop in the block's own thread, when one iteration has ended and another is to begin.
 
+    stop receives the block's frames.
+
     A loop's first iteration follows no other. A retry loop that succeeds is therefore not stopped.
     """
 
-    def __init__(self, extent: Extent, stop: Callable[[], None]) -> None:
+    def __init__(self, extent: Extent, stop: Callable[[list[FrameType]], None]) -> None:
         self._extent = extent
         self._stop = stop
         self._repeating: set[tuple[int, int]] = set()  # a frame's ID, and its loop's start
@@ -60,16 +62,18 @@ class FirstStep:
         for loop in _bytecode.of(frame.f_code).loops:
             if frame.f_lasti in loop.jumps:
                 self._repeating.add((id(frame), loop.start))
-        if has_repeated and self._is_between_iterations(frame):
-            self._stop()
+        if not has_repeated:
+            return
+        frames = self._extent.select(_extent.stack(frame))
+        if self._is_between_iterations(frames):
+            self._stop(frames)
 
-    def _is_between_iterations(self, top: FrameType) -> bool:
-        frames = self._extent.select(_extent.stack(top))
+    def _is_between_iterations(self, frames: list[FrameType]) -> bool:
         outermost = self._outermost_loop(frames)
         if outermost is None:
             return False
         frame, loop = outermost
-        is_at_start = frame is top and frame.f_lasti == loop.start
+        is_at_start = frame is frames[0] and frame.f_lasti == loop.start
         application = self._extent.application_frames(frames)
         return is_at_start and not _libraries.is_fragile(frames, application)
 

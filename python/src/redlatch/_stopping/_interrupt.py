@@ -1,9 +1,10 @@
 """Interrupts a synchronous block whose lock was lost.
 
 The exception is raised only while the block's with statement is on the stack and would catch it.
-In the second step, a running thread gets it at a safe point: after a call, or at the end of a
-loop's iteration. A signal also ends a blocking call on the main thread, and gevent ends the wait of
-a greenlet. Another thread's wait for a subprocess ends when that process is killed.
+In the second step, a running thread gets it at a safe point: after a call, after an except clause,
+or at the end of a loop's iteration. A signal also ends a blocking call on the main thread, and
+gevent ends the wait of a greenlet. Another thread's wait for a subprocess ends when that process is
+killed.
 """
 
 import _signal  # type: ignore[import-not-found]  # signal is slow to import and to call
@@ -27,6 +28,9 @@ _LOSS_ERRORS = LockLost, Interrupted
 # A call into a library gets this long to return. Any client can be left with an unread response.
 LIBRARY_TIME = 1.0
 
+# A blocking call ends at the second signal.
+_INTERRUPTION_TIME = 2 * INTERVAL
+
 
 class Interrupter(Stopper):
     """Raises Interrupted in the thread or greenlet that runs a block."""
@@ -37,7 +41,7 @@ class Interrupter(Stopper):
     _seen_code: frozenset[CodeType] = frozenset()
     _is_idle = False  # the latest signal did not find the block running
     _signaled_at: tuple[int, int] | None = None  # the ID and the offset of a frame
-    _library_deadline: float | None = None  # it is set anew for each interrupt
+    _library_deadline = 0.0  # until then, the first interrupt waits for a library's call
 
     def __init__(self, caller: FrameType | None, function: object = None) -> None:
         self._thread = threading.get_ident()
@@ -63,7 +67,11 @@ class Interrupter(Stopper):
             causes += (each for each in _frames.chain(error) if isinstance(each, FirstInterrupt))
         return any(isinstance(each, Interrupted) and each.interrupter is self for each in causes)
 
-    def _start(self) -> None:
+    def _start(self, stop_by: float) -> None:
+        now = _platform.now()
+        self._library_deadline = max(self._second_step_at, now) + LIBRARY_TIME
+        if now < stop_by:  # the call must end before the next holder can begin
+            self._library_deadline = min(self._library_deadline, stop_by - _INTERRUPTION_TIME)
         _threads.start(self._run_steps)
 
     def _run_steps(self) -> None:
@@ -95,8 +103,9 @@ class Interrupter(Stopper):
         first_step.watch(frames)
         self._stop_delegated_work(frames, self._handled_in_block())
 
-    def _between_iterations(self) -> None:
+    def _between_iterations(self, frames: list[FrameType]) -> None:
         if not self.finished and self._is_due(sys.exception()):
+            self._watch(frames)  # for the end of a handler that swallows the interrupt
             raise self._next_interrupt()
 
     def _interrupt_soon(self) -> None:
@@ -178,9 +187,8 @@ class Interrupter(Stopper):
         if not frames or not self._is_due(sys.exception()):
             return
         is_fragile = _libraries.is_fragile(frames, self._extent.application_frames(frames))
-        if self._awaits_library(frames) or is_fragile:
-            self._watch(frames)
-        else:
+        self._watch(frames)
+        if not (self._awaits_library(frames) or is_fragile):
             raise self._next_interrupt()
 
     def on_signal(self, frame: FrameType) -> None:
@@ -210,8 +218,6 @@ class Interrupter(Stopper):
 
     def _awaits_library(self, frames: list[FrameType]) -> bool:
         """Report whether an interrupt that is due must wait for a library's call to return."""
-        if self._library_deadline is None:
-            self._library_deadline = _platform.now() + LIBRARY_TIME
         caller = next((each for each in frames if not _libraries.is_gevent(each)), None)
         is_library = caller not in self._extent.application_frames(frames)
         return is_library and _platform.now() < self._library_deadline
@@ -234,7 +240,8 @@ class Interrupter(Stopper):
         interrupt = (Interrupted if self._has_interrupted else FirstInterrupt)(MESSAGE)
         interrupt.interrupter = self
         self._has_interrupted = True
-        self._signaled_at = self._library_deadline = None
+        self._signaled_at = None
+        self._library_deadline = 0.0  # a library that retries would repeat its request
         return self.track(interrupt)
 
 

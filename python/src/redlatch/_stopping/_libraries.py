@@ -15,6 +15,7 @@ from .. import _frames
 # Where an interrupt does harm
 
 _INSTALLATION_DIRECTORIES = "site-packages", "dist-packages"
+_MAIN_MODULES = "__main__", "__mp_main__"  # the second is in a child of multiprocessing
 
 # An exception in these functions and packages can leave a mutex locked, a connection unusable,
 # or a task of asyncio without its wakeup. They are interrupted only in a blocking call, where they
@@ -29,9 +30,15 @@ _FRAGILE_PACKAGES = "logging", "threading", "gevent", "psycopg", "sqlalchemy"
 _FRAGILE_CLIENTS = "pymysql", "mysql", "pg8000", "pymemcache", "memcache", "asgiref"
 
 
+def package_of(module: str) -> str:
+    """Return a module's top-level package, even if python -m runs it under another name."""
+    spec = getattr(sys.modules.get(module), "__spec__", None) if module in _MAIN_MODULES else None
+    return (spec.name if spec else module).partition(".")[0]
+
+
 def is_library(frame: FrameType, application: str) -> bool:
     """Report whether a frame is in Python itself, or in an installed package but the named one."""
-    package = _frames.package(frame)
+    package = package_of(_frames.function(frame)[0])
     if package == "redlatch" or package in sys.stdlib_module_names:
         return True
     is_installed = any(name in frame.f_code.co_filename for name in _INSTALLATION_DIRECTORIES)

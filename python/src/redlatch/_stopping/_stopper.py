@@ -31,10 +31,10 @@ class Stopper(ABC):
         """Start stopping the block, which its lease protects until stop_by. Any thread may call."""
         time_left = max(stop_by - _platform.now(), 0.0)
         self._second_step_at = stop_by - min(time_left * _SECOND_STEP_SHARE, _LONGEST_SECOND_STEP)
-        self._start()
+        self._start(stop_by)
 
     @abstractmethod
-    def _start(self) -> None:
+    def _start(self, stop_by: float) -> None:
         """Begin the repetitions, without waiting."""
 
     def in_first_step(self) -> bool:
@@ -47,6 +47,10 @@ class Stopper(ABC):
         return not handling or _platform.now() - self._raised_at >= CLEANUP_TIME
 
     def track[T](self, part: T) -> T:
-        """Record and return the exception that is about to be raised, or its argument."""
+        """Record and return the exception that is about to be raised, or its argument.
+
+        That ends the first step. A block that swallows the exception must not go on to commit.
+        """
+        self._second_step_at = 0.0
         self._latest, self._raised_at = weakref.ref(part), _platform.now()
         return part
