@@ -83,23 +83,26 @@ const evictingFor = time.Minute
 type Monitor struct {
 	evicted   int64 // the latest count of evicted keys
 	counted   bool  // whether there has been one
+	countedAt lease.Instant
 	fullUntil lease.Instant
 }
 
 // Observe returns nil unless the server is full and has evicted keys.
 //
 // A hosted service may report no limit, or evict below the one that it reports. Such a server also counts
-// as full while its count of evicted keys rises. That takes two responses.
+// as full while its count of evicted keys rises. That takes two responses within a minute.
 func (m *Monitor) Observe(info redisinfo.Fields, now lease.Instant) *State {
 	evicted, counted := info.Number("evicted_keys")
 	used, _ := info.Number("used_memory") // a missing field is no reason to refuse
 	limit, limitIsKnown := Limit(info)
 	limitIsUncertain := !limitIsKnown || reserved(info) > 0
 	if limitIsUncertain && m.counted && evicted > m.evicted {
-		m.fullUntil = now.Add(evictingFor)
+		// The eviction may be as old as the previous response.
+		m.fullUntil = m.countedAt.Add(evictingFor)
 	}
 	m.evicted = evicted
 	m.counted = counted
+	m.countedAt = now
 
 	risk, reason := Assess(info)
 	full := isFull(used, limit) || now < m.fullUntil

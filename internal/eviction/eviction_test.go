@@ -65,7 +65,7 @@ func TestHostedServerIsFullWhileItEvicts(t *testing.T) {
 		evicting bool
 	}
 	azure := redisinfo.Fields{"maxmemory": "1000000000", "maxmemory_reservation": "100000000", "maxfragmentationmemory_reservation": "100000000"}
-	rising := []reading{{0, "7", false}, {time.Second, "8", true}, {time.Minute, "8", true}, {2 * time.Minute, "8", false}}
+	rising := []reading{{0, "7", false}, {time.Second, "8", true}, {59 * time.Second, "8", true}, {time.Minute, "8", false}}
 	for _, c := range []struct {
 		name     string
 		limit    redisinfo.Fields
@@ -73,6 +73,7 @@ func TestHostedServerIsFullWhileItEvicts(t *testing.T) {
 		readings []reading
 	}{
 		{"no limit is reported", nil, "700000000", rising},
+		{"the process was idle", nil, "700000000", []reading{{0, "7", false}, {time.Minute, "8", false}, {61 * time.Second, "9", true}}},
 		{"the count was reset", nil, "700000000", []reading{{0, "7", false}, {time.Second, "1", false}}},
 		{"the first count is old", nil, "700000000", []reading{{0, "", false}, {time.Second, "7", false}}},
 		{"at the limit without its reservations", azure, "799000000", []reading{{0, "7", true}}},
