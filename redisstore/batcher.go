@@ -33,12 +33,12 @@ type request struct {
 	result result
 }
 
-// purposeOf returns the kind of write that a batch is. That is usual, unless it only fills caches.
+// purposeOf returns the kind of write that a batch is. That is usual, unless it fills caches.
 func purposeOf(batch []*request, usual protocol.Write) protocol.Write {
-	if slices.ContainsFunc(batch, func(r *request) bool { return !r.fills }) {
-		return usual
+	if batch[0].fills {
+		return protocol.Expendable
 	}
-	return protocol.Expendable
+	return usual
 }
 
 // A result is the outcome of a request. The zero value means that the server skipped it.
@@ -144,6 +144,8 @@ func (b *batcher) runSender() {
 }
 
 // next removes a batch from the queue. If there is none, the calling sender becomes idle.
+//
+// Cache fills share a batch only with each other, because other requests can wait for a replica.
 func (b *batcher) next() []*request {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -154,14 +156,23 @@ func (b *batcher) next() []*request {
 		runtime.Gosched()
 		b.mu.Lock()
 	}
-	n := min(len(b.queue), maxBatch)
-	if n == 0 {
+	if len(b.queue) == 0 {
 		b.senders--
 		return nil
 	}
-	b.lastSize = n
-	batch := slices.Clone(b.queue[:n])
-	b.queue = slices.Delete(b.queue, 0, n)
+	fills := b.queue[0].fills
+	batch := make([]*request, 0, min(len(b.queue), maxBatch))
+	rest := b.queue[:0]
+	for _, r := range b.queue {
+		if r.fills == fills && len(batch) < maxBatch {
+			batch = append(batch, r)
+		} else {
+			rest = append(rest, r)
+		}
+	}
+	clear(b.queue[len(rest):])
+	b.queue = rest
+	b.lastSize = len(batch)
 	return batch
 }
 

@@ -77,3 +77,18 @@ func TestCanceledRequestReturnsImmediately(t *testing.T) {
 		}
 	})
 }
+
+// A batch with another request would wait for a replica.
+func TestCacheFillsHaveTheirOwnBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, sizes := hungBatcher(t)
+		for _, fills := range []bool{true, false, true, false, true} {
+			go b.do(&request{ctx: t.Context(), fills: fills})
+			synctest.Wait()
+		}
+		time.Sleep(batchStall)
+		if got, want := sizes(), []int{3, 2}; !slices.Equal(got, want) {
+			t.Errorf("batch sizes = %v, want %v", got, want)
+		}
+	})
+}
