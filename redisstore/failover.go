@@ -29,6 +29,7 @@ type knowledge struct {
 	opinion         opinion
 	probe           probe
 	waitDeniedUntil lease.Instant
+	stalledAt       lease.Instant // when the last slow WAIT ended
 }
 
 func (k knowledge) deniesWait() bool {
@@ -58,7 +59,7 @@ func (s *Store) guardsFailovers() bool {
 func (s *Store) confirmsGrants(server *server) bool {
 	m, _, _ := server.guard.survey.state()
 	k := server.guard.latest()
-	hasReplica := len(m.Replicas) > 0 || (m.Hidden && k.probe.foundReplica())
+	hasReplica := len(m.Replicas) > 0 || (m.Hidden && k.probe.foundReplica)
 	// With Sentinel, a replaced master can send the notification.
 	mayFailOver := s.opts.requiresReplicas() || hasReplica || s.kind.Sentinel
 	return s.guardsFailovers() && mayFailOver && !k.deniesWait()
@@ -168,7 +169,7 @@ func (g *guardedWrite) planWait(k knowledge) {
 		g.awaited = g.required(k.opinion)
 	case len(g.master.Working()) > 0 && !k.opinion.replicasFailed:
 		g.awaited = 1
-	case g.master.Hidden && k.probe.foundReplica():
+	case g.master.Hidden && k.probe.foundReplica:
 		g.awaited = 1
 	case g.master.Hidden && k.probe.isDue(elapsed.Now()):
 		g.awaited = 1
@@ -193,7 +194,11 @@ func (g guardedWrite) add(ctx context.Context, pipe redis.Pipeliner, client prot
 	case g.master.ID != "", g.minimum == AllReplicas: // otherwise it reveals no failover
 		info = pipe.Info(ctx, "replication")
 	}
-	return sync.OnceValue(func() error { return g.confirm(ctx, wait, info) })
+	sentAt := elapsed.Now()
+	return sync.OnceValue(func() error {
+		g.recordStall(sentAt)
+		return g.confirm(ctx, wait, info)
+	})
 }
 
 // confirm returns nil if the write counts. wait and info are nil if they were not sent.
@@ -267,4 +272,30 @@ func retryUnconfirmed(ctx context.Context, began lease.Instant, err error) bool 
 func pauseForFailover(ctx context.Context, began lease.Instant) bool {
 	const pause, reserved = 50 * time.Millisecond, 500 * time.Millisecond
 	return timeLeft(ctx, began, lease.CallTimeout) > reserved && elapsed.Pause(ctx, pause)
+}
+
+const (
+	stalledAfter    = 100 * time.Millisecond // a write that takes longer may have waited for a stalled replica
+	withdrawalDelay = 250 * time.Millisecond // for the owner of a mark to withdraw it after its last WAIT
+)
+
+// recordStall notes a write that has waited so long for a replica that another one may have failed.
+func (g guardedWrite) recordStall(sentAt lease.Instant) {
+	timeoutFails := g.awaited > 0 && (g.hasMinimum() || !g.master.Hidden)
+	if now := elapsed.Now(); timeoutFails && now.Sub(sentAt) > stalledAfter {
+		g.guard.update(func(k *knowledge) { k.stalledAt = now })
+	}
+}
+
+// awaitWithdrawal reports whether a call that a mark has refused must read that mark again. It pauses
+// first. The owner may have given up just before a stall of the replica ended.
+func (s *Store) awaitWithdrawal(ctx context.Context, name string, began lease.Instant) bool {
+	stalledAt := s.serverFor(ctx, name).guard.latest().stalledAt
+	if !isRecent(stalledAt, withdrawalDelay, began) {
+		return false
+	}
+	untilWithdrawn := stalledAt.Add(withdrawalDelay).Sub(elapsed.Now())
+	affordable := timeLeft(ctx, began, lease.CallTimeout) / 2 // the rest is for the request
+	elapsed.Pause(ctx, min(untilWithdrawn, affordable))       // if ctx ends, the request reports that
+	return true
 }

@@ -4,7 +4,6 @@ package redisstore
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -72,21 +71,23 @@ func TestHiddenReplicaIsAwaited(t *testing.T) {
 	}
 }
 
-func TestServiceWithoutReplicasIsProbedOnce(t *testing.T) {
+func TestServiceWithoutReplicasIsProbedOnlyWhenDue(t *testing.T) {
 	t.Parallel()
-	servertest.RetryIfSlow(t, maxProbeInterval, func() error {
-		master := serveMaster(t)
-		s := newStore(t, master.Addr(), Options{})
-		rewordInfo(s, replicationSection, "role:master\r\n")
-		for i := range 3 {
-			acquire(t, s, strconv.Itoa(i))
-			expireSurvey(s)
+	master := serveMaster(t)
+	s := newStore(t, master.Addr(), Options{})
+	rewordInfo(s, replicationSection, "role:master\r\n")
+	acquire(t, s, "first")
+	for i, c := range []struct {
+		shift time.Duration // of the next probe
+		waits int
+	}{{time.Hour, 1}, {0, 1}, {-time.Hour - minProbeInterval, 2}} {
+		s.serverOf(nil).guard.update(func(k *knowledge) { k.probe.dueAt = k.probe.dueAt.Add(c.shift) })
+		expireSurvey(s)
+		acquire(t, s, strconv.Itoa(i))
+		if n := master.CommandStats()["wait"]; n != c.waits {
+			t.Errorf("lock %d: WAIT has been sent %d times, want %d", i, n, c.waits)
 		}
-		if n := master.CommandStats()["wait"]; n != 1 {
-			return fmt.Errorf("WAIT was sent %d times", n)
-		}
-		return nil
-	})
+	}
 }
 
 func TestServerWithoutALimitIsRefusedWhileItEvicts(t *testing.T) {

@@ -14,6 +14,7 @@ type opinion struct {
 	history string        // the Replication.ID of that master
 
 	standing      standing
+	unanswered    bool // no Sentinel gave a whole report
 	provisional   bool // a replica may have been promoted, although no Sentinel reports that yet
 	knownReplicas int  // the most that a Sentinel lists, including those that are down
 

@@ -41,8 +41,7 @@ func (w write) judge(o opinion) error {
 		return errMasterReplaced
 	}
 	if !w.needsReplica() {
-		// The write is repeated until the Sentinels would know of a promotion. It is not worth a longer pause.
-		if o.provisional && isRecent(w.master.leftAt, promotionDelay, o.askedAt) {
+		if w.mayHaveMissedPromotion(o) { // the write is repeated, but it is not worth a longer pause
 			return errReplicaLeft
 		}
 		return nil
@@ -64,6 +63,11 @@ func (w write) judge(o opinion) error {
 		return errReplicaLeft
 	}
 	return nil
+}
+
+// mayHaveMissedPromotion reports whether the Sentinels were asked too early to know of a promotion.
+func (w write) mayHaveMissedPromotion(o opinion) bool {
+	return o.provisional && isRecent(w.master.leftAt, promotionDelay, o.askedAt)
 }
 
 func (w write) renews() bool { return w.purpose == protocol.Extension }
@@ -157,9 +161,10 @@ func (w write) needsOpinion() bool {
 
 // These are the ages at which an opinion is requested again.
 const (
-	objectionLife = 250 * time.Millisecond
-	approvalLife  = time.Second      // without a replica, whose departure would reveal a failover
-	countLife     = 10 * time.Second // for AllReplicas
+	objectionLife  = 250 * time.Millisecond
+	approvalLife   = time.Second      // without a replica, whose departure would reveal a failover
+	countLife      = 10 * time.Second // for AllReplicas
+	unansweredLife = 10 * time.Second // for a write that only an objection can fail
 )
 
 // isCoveredBy reports whether an opinion is recent enough for the write. An approval of a master whose
@@ -169,9 +174,12 @@ func (w write) isCoveredBy(o opinion, now lease.Instant) bool {
 	isOutdated := o.askedAt == 0 || o.history != m.ID || o.askedAt < max(m.seenAt, m.leftAt)
 	isUnexplained := w.isSilent() && !o.replicasFailed
 	hasReplica := w.acks > 0 || (!w.needsReplica() && len(m.Working()) > 0)
+	failsOnlyByObjection := !w.needsReplica() && !w.mayHaveMissedPromotion(o)
 	switch {
 	case isOutdated:
 		return false
+	case o.unanswered && failsOnlyByObjection: // another query would probably time out too
+		return age < unansweredLife
 	case o.standing == replaced, o.provisional, w.sentinelsAreCutOff(o), isUnexplained:
 		return age < objectionLife
 	case !hasReplica:
@@ -187,11 +195,12 @@ func (w write) isCoveredBy(o opinion, now lease.Instant) bool {
 // A silent replica cannot be told from a missing one there, so the write counts even if WAIT times out.
 // Writes then stop waiting for a while.
 type probe struct {
-	acknowledgedAt lease.Instant // 0 if no replica has ever acknowledged a write
-	dueAt          lease.Instant // of the next WAIT; 0 unless the last one timed out
+	foundReplica bool          // a replica acknowledged the last WAIT
+	interval     time.Duration // between the last timeout and dueAt
+	dueAt        lease.Instant // of the next WAIT; 0 unless the last one timed out
 }
 
-// These limit the time between two probes. A replica that has just been seen is likely to return soon.
+// These limit the time between two probes. It doubles, because a single timeout may be a short stall.
 const (
 	minProbeInterval = time.Second
 	maxProbeInterval = time.Minute
@@ -199,18 +208,14 @@ const (
 
 // after returns the state after a WAIT.
 func (p probe) after(acknowledged bool, now lease.Instant) probe {
-	if acknowledged {
-		return probe{acknowledgedAt: now}
+	switch {
+	case acknowledged:
+		return probe{foundReplica: true}
+	case !p.isDue(now): // a concurrent WAIT has timed out in the same stall
+		return p
 	}
-	interval := maxProbeInterval
-	if p.acknowledgedAt != 0 {
-		interval = min(max(now.Sub(p.acknowledgedAt), minProbeInterval), maxProbeInterval)
-	}
-	p.dueAt = now.Add(interval)
-	return p
+	interval := min(max(2*p.interval, minProbeInterval), maxProbeInterval)
+	return probe{interval: interval, dueAt: now.Add(interval)}
 }
 
 func (p probe) isDue(now lease.Instant) bool { return now >= p.dueAt }
-
-// foundReplica reports whether a replica acknowledged the last WAIT.
-func (p probe) foundReplica() bool { return p.acknowledgedAt != 0 && p.dueAt == 0 }

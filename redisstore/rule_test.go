@@ -389,21 +389,43 @@ func TestWhenAnOpinionIsRequestedAgain(t *testing.T) {
 	}
 }
 
-func TestProbeIsRepeatedSoonerAfterAnAcknowledgment(t *testing.T) {
+func TestReleaseDoesNotWaitAgainForSentinelsThatDoNotRespond(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name     string
-		before   probe
-		interval time.Duration
+		name      string
+		purpose   protocol.Write
+		left, age time.Duration // of the replica's departure, and of the opinion
+		covers    bool
 	}{
-		{"no replica has ever responded", probe{}, time.Minute},
-		{"one has just responded", probe{}.after(true, ruleNow), time.Second},
-		{"one responded recently", probe{}.after(true, ago(8*time.Second)), 8 * time.Second},
-		{"one responded long ago", probe{}.after(true, ago(10*time.Minute)), time.Minute},
+		{"a release", protocol.Release, time.Minute, 5 * time.Second, true},
+		{"a release while grants pause", protocol.Release, 9 * time.Second, 5 * time.Second, true},
+		{"a release that must be repeated", protocol.Release, 6 * time.Second, 5 * time.Second, false},
+		{"an old opinion", protocol.Release, time.Minute, 20 * time.Second, false},
+		{"a grant", protocol.Grant, time.Minute, 5 * time.Second, false},
 	} {
-		p := c.before.after(false, ruleNow)
-		if p.foundReplica() || p.isDue(ruleNow.Add(c.interval-1)) || !p.isDue(ruleNow.Add(c.interval)) {
-			t.Errorf("%s: the probe is %+v, want the next one after %v", c.name, p, c.interval)
+		r := healthyResponses(withSentinel, c.purpose)
+		replicaLeft(c.left)(r)
+		o := vote(nil, r.listed, r.write, ago(c.age))
+		o.askedAt, o.history = ago(c.age), r.master.ID
+		if got := r.isCoveredBy(o, ruleNow); got != c.covers {
+			t.Errorf("%s: covered = %t, want %t", c.name, got, c.covers)
+		}
+	}
+}
+
+func TestProbeBacksOff(t *testing.T) {
+	t.Parallel()
+	for name, p := range map[string]probe{
+		"no replica has ever responded": {},
+		"one responded long ago":        probe{}.after(false, ago(time.Hour/2)).after(true, ago(10*time.Minute)),
+	} {
+		now := ruleNow
+		for _, seconds := range []int{1, 2, 4, 8, 16, 32, 60, 60} {
+			p = p.after(false, now).after(false, now) // concurrent writes time out together
+			now = now.Add(time.Duration(seconds) * time.Second)
+			if p.foundReplica || p.isDue(now.Add(-1)) || !p.isDue(now) {
+				t.Fatalf("%s: the probe is %+v, want the next one after %d s", name, p, seconds)
+			}
 		}
 	}
 }

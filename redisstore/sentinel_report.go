@@ -131,6 +131,9 @@ func (r sentinelReport) names(m masterState, all []sentinelReport, now lease.Ins
 	return r.master["runid"] == m.run || (predatesRun && !disputed && !hasFlag(r.master, "promoted"))
 }
 
+// isPartial reports whether a command failed. Such a report has at most listedReplicas, and gets no vote.
+func (r sentinelReport) isPartial() bool { return r.master == nil }
+
 // lacksRunID reports whether the Sentinel has not identified its master. After a failover, that takes up to 10 s.
 func (r sentinelReport) lacksRunID() bool { return r.master["runid"] == "" }
 

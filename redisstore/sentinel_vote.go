@@ -24,6 +24,8 @@ func vote(reports []sentinelReport, listed int, w write, now lease.Instant) opin
 	for _, r := range reports {
 		o.knownReplicas = max(o.knownReplicas, countReplicas(r.listedReplicas))
 	}
+	reports = slices.DeleteFunc(slices.Clone(reports), sentinelReport.isPartial)
+	o.unanswered = len(reports) == 0
 	identified := slices.DeleteFunc(slices.Clone(reports), sentinelReport.lacksRunID)
 	objects := func(r sentinelReport) bool {
 		namesAnother := !r.lacksRunID() && !r.names(m, identified, now)

@@ -35,7 +35,7 @@ func (s *Store) querySentinels(ctx context.Context, run string) (reports []senti
 	for range s.opts.Sentinels {
 		select {
 		case r := <-responses:
-			if r.master != nil {
+			if !r.isPartial() || len(r.listedReplicas) > 0 {
 				reports = append(reports, r)
 			}
 		case <-timeout:
@@ -56,7 +56,7 @@ func (s *Store) querySentinels(ctx context.Context, run string) (reports []senti
 	return reports
 }
 
-// querySentinel returns an empty report if the Sentinel does not respond, or denies a command.
+// querySentinel returns a partial report if the Sentinel does not respond, or denies a command.
 func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service string) sentinelReport {
 	// A failover that ends between the first two calls is then visible in one of them.
 	replicas, err := sentinel.Replicas(ctx, service).Result()
@@ -65,11 +65,11 @@ func querySentinel(ctx context.Context, sentinel *redis.SentinelClient, service 
 	}
 	master, err := sentinel.Master(ctx, service).Result()
 	if err != nil {
-		return sentinelReport{}
+		return sentinelReport{listedReplicas: replicas}
 	}
 	others, err := sentinel.Sentinels(ctx, service).Result()
 	if err != nil {
-		return sentinelReport{}
+		return sentinelReport{listedReplicas: replicas}
 	}
 	return newSentinelReport(master, replicas, others)
 }

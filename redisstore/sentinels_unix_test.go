@@ -21,3 +21,12 @@ func TestHungSentinelDoesNotFailARenewal(t *testing.T) {
 	expireOpinion(s)
 	mustRenew(t, s, held, lease.Held)
 }
+
+func TestAllReplicasAreCountedWithoutOtherPermissions(t *testing.T) {
+	t.Parallel()
+	r := watchedBySentinels(t, 1, 1)
+	mustDo(t, r.Sentinels[0], "ACL", "SETUSER", "default", "-sentinel|master")
+	s := throughSentinels(t, r, 1)
+	s.opts.Replicas = AllReplicas
+	mustRenew(t, s, acquire(t, s, "held"), lease.Held)
+}

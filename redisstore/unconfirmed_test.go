@@ -96,6 +96,33 @@ func TestMarkThatIsWithdrawnDuringWaitRefusesNothing(t *testing.T) {
 	duplicate.Wait()
 }
 
+// The owner of the mark gives up just before the stall ends, so its withdrawal follows the duplicate's WAIT.
+func TestMarkThatIsWithdrawnAfterAStallRefusesNothing(t *testing.T) {
+	t.Parallel()
+	s, master, replica := withReplica(t)
+	join(t, s, "event", markClaim(), lease.Held)
+	replica.Stop()
+	withdraw := sync.OnceFunc(func() { mustDo(t, master, "DEL", "lock:event") })
+	s.client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, send func() error) error {
+		if i := slices.IndexFunc(cmds, func(cmd redis.Cmder) bool { return cmd.Name() == "wait" }); i >= 0 {
+			cmds[i].Args()[2] = 0 // no timeout
+			defer withdraw()
+		}
+		return send()
+	}})
+	var duplicate sync.WaitGroup
+	duplicate.Go(func() {
+		if st, err := s.Join(t.Context(), "event", markClaim()); err != nil || st.State != lease.Held {
+			t.Errorf("the duplicate is %v, %v; want it to replace the withdrawn mark", st.State, err)
+		}
+	})
+	eventually(t, "the duplicate to wait", func() bool { return master.Info("clients")["blocked_clients"] == "1" })
+	blocked := time.Now()
+	eventually(t, "a stall", func() bool { return time.Since(blocked) > stalledAfter })
+	replica.Continue()
+	duplicate.Wait()
+}
+
 // Unlike a mark, a job's record follows its work and is never withdrawn.
 func TestUnconfirmedRecordRefusesADuplicate(t *testing.T) {
 	t.Parallel()

@@ -89,7 +89,7 @@ var replicaMutants = []Mutant{
 	{
 		Name: "an unconfirmed mark refuses a duplicate",
 		File: "redisstore/internal/protocol/script.go", Func: "Scripts.joinOnce",
-		Old: " || reliesOnMark)", New: ")",
+		Old: " || r.ReliesOnMark)", New: ")",
 		Dir: "redisstore", Run: "TestRefusalNeedsAConfirmedMark",
 	},
 	{
@@ -109,6 +109,24 @@ var replicaMutants = []Mutant{
 		File: "redisstore/rule.go", Func: "write.needsReplica",
 		Old: "w.purpose != protocol.Expendable", New: "true",
 		Dir: "redisstore", Run: "TestCacheFillNeedsNoReplica",
+	},
+	{
+		Name: "a mark that is withdrawn after a stall refuses a duplicate",
+		File: "redisstore/join.go", Func: "Store.sendJoin",
+		Old: "r.ReliesOnMark &&", New: "false &&",
+		Dir: "redisstore", Run: "TestMarkThatIsWithdrawnAfterAStallRefusesNothing",
+	},
+	{
+		Name: "one timeout stops the probes for a minute",
+		File: "redisstore/rule.go", Func: "probe.after",
+		Old: "max(2*p.interval, minProbeInterval)", New: "maxProbeInterval",
+		Dir: "redisstore", Run: "TestProbeBacksOff",
+	},
+	{
+		Name: "an old eviction stops an idle process",
+		File: "internal/eviction/eviction.go", Func: "Monitor.Observe",
+		Old: "m.countedAt.Add(", New: "now.Add(",
+		Dir: "internal/eviction", Run: "TestHostedServerIsFullWhileItEvicts",
 	},
 	{
 		Name: "a hidden replica is not awaited",

@@ -34,6 +34,8 @@ type Reply struct {
 	Subscribed bool // the server sees the waiter's subscription
 	MayPublish bool // the user may publish to that subscription; false unless Subscribed
 
+	ReliesOnMark bool // the caller skips its work because of a mark, and a Check followed the join
+
 	Once   bool   // the call is known to have been sent only once
 	Listed bool   // see LeaveRequest.ListKey
 	Info   string // for a vote: INFO server, from the same connection
