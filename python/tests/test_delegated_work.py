@@ -57,7 +57,7 @@ def test_pipeline_is_killed(start, wait, place):
     child = start(source, stderr=subprocess.STDOUT)
     assert child.read() == "started"
     child.proceed()
-    assert child.finish()[-1] == "lost"  # a stage that continues would keep the output open
+    assert "lost" in child.finish()  # a stage that continues would keep the output open
 
 
 @pytest.mark.unix

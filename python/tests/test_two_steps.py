@@ -186,32 +186,6 @@ def log_and_continue(work):
         return error  # a retry library also keeps the exception
 
 
-def suppress_and_continue(work):
-    with contextlib.suppress(Exception):
-        work()
-
-
-@on_each_thread
-@pytest.mark.parametrize("swallow", [log_and_continue, suppress_and_continue])
-@pytest.mark.parametrize("cause_loss", [break_lock, lose], ids=["first step", "second step"])
-def test_block_that_swallows_the_first_interrupt_does_not_commit(cause_loss, swallow, run):
-    def add_lines(database, held):
-        for line in itertools.count():
-            database.execute("INSERT INTO lines VALUES (?)", [line])
-            if line == 1:
-                cause_loss(held)
-                wait_until_traced(held)
-
-    def invoice():
-        with contextlib.closing(sqlite3.connect(":memory:")) as database:
-            database.execute("CREATE TABLE lines (number)")
-            with pytest.raises(redlatch.LockLost), redlatch.lock("x", **PATIENT) as held, database:
-                swallow(partial(add_lines, database, held))
-            return database.execute("SELECT count(*) FROM lines").fetchone()
-
-    assert run(invoice) == (0,)
-
-
 @on_each_thread
 @pytest.mark.parametrize("cause_loss", [break_lock, lose], ids=["first step", "second step"])
 def test_block_stops_at_the_end_of_the_handler_that_swallows(cause_loss, run):
@@ -231,6 +205,66 @@ def test_block_stops_at_the_end_of_the_handler_that_swallows(cause_loss, run):
         return steps
 
     assert run(work) == ["logged"]
+
+
+def add_lines(database, cause_loss):
+    for line in itertools.count():
+        database.execute("INSERT INTO lines VALUES (?)", [line])
+        if line == 1:
+            cause_loss()
+
+
+def handler_returns(database, work):
+    with database:
+        try:
+            work()
+        except Exception:
+            return
+
+
+def handler_logs_and_returns(database, work):
+    with database:
+        try:
+            work()
+        except Exception:
+            print("failed")
+            return False
+
+
+def inner_handler_swallows(database, work):
+    try:
+        log_and_continue(work)
+        database.commit()
+    except Exception:
+        database.rollback()
+        raise
+
+
+def work_is_suppressed(database, work):
+    with database, contextlib.suppress(Exception):
+        work()
+
+
+@on_each_thread
+@pytest.mark.parametrize(
+    "transaction",
+    [handler_returns, handler_logs_and_returns, inner_handler_swallows, work_is_suppressed],
+)
+@pytest.mark.parametrize("cause_loss", [break_lock, lose], ids=["first step", "second step"])
+def test_block_that_swallows_the_first_interrupt_does_not_commit(cause_loss, transaction, run):
+    def lose_lock(held):
+        cause_loss(held)
+        wait_until_traced(held)
+
+    def invoice():
+        with contextlib.closing(sqlite3.connect(":memory:")) as database:
+            database.execute("CREATE TABLE lines (number)")
+            with pytest.raises(redlatch.LockLost), redlatch.lock("x", **PATIENT) as held:
+                transaction(database, partial(add_lines, database, partial(lose_lock, held)))
+            database.commit()  # the worker's next task
+            return database.execute("SELECT count(*) FROM lines").fetchone()
+
+    assert run(invoice) == (0,)
 
 
 def test_first_interrupt_does_not_count_as_an_inner_jobs_failure(agent):
@@ -324,6 +358,22 @@ def retry(request, note):
         pass
     note("retried")
 """
+
+
+def test_loops_that_swallow_every_exception_end():
+    handlers = []
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x", ttl=LONG) as held:
+        while True:
+            try:
+                while True:
+                    try:
+                        lose(held)
+                        until(lambda: False)
+                    except Exception:
+                        handlers.append("inner")
+            except Exception:
+                handlers.append("outer")
+    assert handlers == ["inner", "outer"]
 
 
 @on_each_thread

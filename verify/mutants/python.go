@@ -120,9 +120,15 @@ var pythonMutants = []Mutant{
 	},
 	{
 		Name: "a swallowed interrupt is not repeated at the end of its handler",
-		File: "python/src/redlatch/_stopping/_bytecode.py", Func: "Bytecode._points_after_handlers",
-		Old: "points.append(following.offset)", New: "pass",
+		File: "python/src/redlatch/_stopping/_bytecode.py", Func: "Bytecode.handler_ends",
+		Old: "after.add(following.offset)", New: "pass",
 		Pytest: "test_two_steps.py::test_block_stops_at_the_end_of_the_handler_that_swallows",
+	},
+	{
+		Name: "a swallowed interrupt hides the loss from outer handlers",
+		File: "python/src/redlatch/_stopping/_interrupt.py", Func: "Interrupter._next_interrupt",
+		Old: "for_outer_handlers or ", New: "",
+		Pytest: "test_two_steps.py::test_block_that_swallows_the_first_interrupt_does_not_commit",
 	},
 	{
 		Name: "a library's call outlasts the lease",

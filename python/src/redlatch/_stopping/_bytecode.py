@@ -29,6 +29,16 @@ class Loop(NamedTuple):
         return self.jumps | {self.start}
 
 
+class HandlerEnds(NamedTuple):
+    """The offsets at which a function's exception handlers end."""
+
+    after: frozenset[int]  # each follows a handler
+
+    # A handler's return, break or continue can lead straight to an __exit__ or a finally clause.
+    # Only its own last instruction is then safe.
+    last: frozenset[int]
+
+
 class Bytecode:
     """The instructions of a function. An offset identifies each instruction and each handler."""
 
@@ -43,8 +53,25 @@ class Bytecode:
     @cached_property
     def safe_points(self) -> frozenset[int]:
         """The instructions before which an exception skips no finally clause or __exit__."""
-        points = self._points_after_calls(), self._points_after_handlers(), self._points_in_loops()
-        return frozenset().union(*points)
+        ends = self.handler_ends
+        return ends.after.union(ends.last, self._points_after_calls(), self._points_in_loops())
+
+    @cached_property
+    def handler_ends(self) -> HandlerEnds:
+        """A safe point at the end of each handler that does not pass its exception on."""
+        after, last = set(), set()
+        for index, end in enumerate(self._instructions):
+            if end.opname != "POP_EXCEPT":
+                continue
+            preceding, following = self._instructions[index - 1], self._instructions[index + 1]
+            if following.opname == "RERAISE":
+                continue
+            enclosing = set(self.handlers(end.offset))
+            if set(self.handlers(following.offset)) == enclosing:
+                after.add(following.offset)
+            elif set(self.handlers(preceding.offset)) > enclosing:
+                last.add(preceding.offset)
+        return HandlerEnds(frozenset(after), frozenset(last))
 
     @cached_property
     def loops(self) -> list[Loop]:
@@ -142,15 +169,6 @@ class Bytecode:
                 if following.opname not in _BEFORE_TRY:
                     break
             points += candidates[-1:]
-        return points
-
-    def _points_after_handlers(self) -> list[int]:
-        """Return an offset after each handler that ends an exception instead of passing it on."""
-        points = []
-        for each, following in pairwise(self._instructions):
-            ends_exception = each.opname == "POP_EXCEPT" and following.opname != "RERAISE"
-            if ends_exception and self.handlers(each.offset) == self.handlers(following.offset):
-                points.append(following.offset)
         return points
 
     def _points_in_loops(self) -> list[int]:

@@ -11,7 +11,10 @@ class Interrupted(KeyboardInterrupt):
 
 
 class FirstInterrupt(Interrupted, Exception):
-    """A block's first interrupt, for which handlers such as `except Exception` roll back."""
+    """A block's first interrupt, for which handlers such as `except Exception` roll back.
+
+    If a handler swallows it, the enclosing handlers get another.
+    """
 
 
 def is_interruption(error: BaseException) -> bool:

@@ -41,7 +41,7 @@ class Interrupter(Stopper):
     _seen_code: frozenset[CodeType] = frozenset()
     _is_idle = False  # the latest signal did not find the block running
     _signaled_at: tuple[int, int] | None = None  # the ID and the offset of a frame
-    _library_deadline = 0.0  # until then, the first interrupt waits for a library's call
+    _library_deadline = float("inf")  # of a call into a library; it only moves earlier
 
     def __init__(self, caller: FrameType | None, function: object = None) -> None:
         self._thread = threading.get_ident()
@@ -69,9 +69,10 @@ class Interrupter(Stopper):
 
     def _start(self, stop_by: float) -> None:
         now = _platform.now()
-        self._library_deadline = max(self._second_step_at, now) + LIBRARY_TIME
+        deadline = max(self._second_step_at, now) + LIBRARY_TIME
         if now < stop_by:  # the call must end before the next holder can begin
-            self._library_deadline = min(self._library_deadline, stop_by - _INTERRUPTION_TIME)
+            deadline = min(deadline, stop_by - _INTERRUPTION_TIME)
+        self._library_deadline = min(self._library_deadline, deadline)
         _threads.start(self._run_steps)
 
     def _run_steps(self) -> None:
@@ -183,13 +184,19 @@ class Interrupter(Stopper):
             _delegated.kill(work.process)
 
     def _at_safe_point(self, frame: FrameType) -> None:
-        frames = self._stack(frame) if self._may_interrupt(sys.exception()) else []
-        if not frames or not self._is_due(sys.exception()):
+        handled = sys.exception()
+        ends = _bytecode.of(frame.f_code).handler_ends
+        is_latest = self._latest is not None and handled is self._latest()
+        if is_latest and frame.f_lasti in ends.last:
+            handled = None  # the handler is about to swallow it
+        frames = self._stack(frame) if self._may_interrupt(handled) else []
+        if not frames or not self._is_due(handled):
             return
         is_fragile = _libraries.is_fragile(frames, self._extent.application_frames(frames))
         self._watch(frames)
         if not (self._awaits_library(frames) or is_fragile):
-            raise self._next_interrupt()
+            ends_handler = frame.f_lasti in ends.after or frame.f_lasti in ends.last
+            raise self._next_interrupt(for_outer_handlers=ends_handler)
 
     def on_signal(self, frame: FrameType) -> None:
         """End a blocking call, which is at the same place for two signals.
@@ -236,8 +243,14 @@ class Interrupter(Stopper):
         is_kept = self._latest is not None and isinstance(self._latest(), FirstInterrupt)
         return self.due() or (is_kept and not is_handling)
 
-    def _next_interrupt(self) -> Interrupted:
-        interrupt = (Interrupted if self._has_interrupted else FirstInterrupt)(MESSAGE)
+    def _next_interrupt(self, for_outer_handlers: bool = False) -> Interrupted:
+        """Return the exception to raise.
+
+        One that replaces a swallowed interrupt is ordinary too, so that an outer handler can still
+        roll back. The handler that has swallowed cannot catch it, so the block still unwinds.
+        """
+        is_ordinary = for_outer_handlers or not self._has_interrupted
+        interrupt = (FirstInterrupt if is_ordinary else Interrupted)(MESSAGE)
         interrupt.interrupter = self
         self._has_interrupted = True
         self._signaled_at = None
