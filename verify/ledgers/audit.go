@@ -82,26 +82,25 @@ func audit(e evidence) result {
 }
 
 func (r *result) auditWork(e evidence, w work) {
-	done := len(e.entries[w])
-	unfinished := e.calls[w] - done
-	switch {
-	case w.kind == charge:
-		// The provider's call is the charge. If a charge has no entry, its run counts as stopped.
-		done = e.calls[w]
-		unfinished = 0
-	case w == e.brokenRun:
+	entries := len(e.entries[w])
+	unfinished := e.calls[w] - entries
+	if w == e.brokenRun {
 		unfinished--
 	}
-	if unfinished > 0 {
+	if unfinished > 0 && w.kind != charge { // its run counts instead
 		r.stopped += unfinished
 		r.note("stopped", w)
 	}
 
-	if done == 0 && e.promised[w] {
+	if entries == 0 && e.promised[w] {
 		r.addWrong("missing "+string(w.kind), 1)
 		r.note("missing", w)
 	}
-	repeats := done - 1
+	// The provider's call is the effect of the work. Only a run may begin again, to finish its charges.
+	repeats := e.calls[w] - 1
+	if w.kind == run {
+		repeats = entries - 1
+	}
 	if repeats > 0 && e.wasUnrecordable(w) {
 		repeats--
 		r.excused++
@@ -115,7 +114,7 @@ func (r *result) auditWork(e evidence, w work) {
 
 // wasUnrecordable reports whether a long outage separates a repeated once job from its first success.
 func (e evidence) wasUnrecordable(w work) bool {
-	if !w.kind.usesOnce() {
+	if !w.kind.usesOnce() || len(e.entries[w]) < 2 {
 		return false
 	}
 	first, second := e.entries[w][0], e.entries[w][1]

@@ -29,6 +29,7 @@ func TestAuditCountsEachFault(t *testing.T) {
 		{name: "not in the balance", kind: debit, promised: true, calls: 1, entries: []int{1}, faults: "lost debit: 1"},
 		{name: "only in the balance", kind: debit, rest: evidence{debited: 1}, faults: "debit without an entry: 1"},
 		{name: "charged twice and recorded once", kind: charge, promised: true, calls: 2, entries: []int{1}, faults: "repeated charge: 1"},
+		{name: "shipped twice and recorded once", kind: shipment, calls: 2, entries: []int{1}, faults: "repeated shipment: 1, more stopped work", stopped: 1},
 		{name: "made up by hand", kind: run, promised: true, calls: 1, entries: []int{1}, rest: evidence{missedRuns: 1}, faults: "missed run: 1"},
 		{name: "broken once", kind: run, promised: true, calls: 2, entries: []int{1}, rest: evidence{brokenRun: work{kind: run}}},
 		{name: "stopped again after a break", kind: run, calls: 2, rest: evidence{brokenRun: work{kind: run}}, faults: "more stopped work", stopped: 1},
@@ -36,6 +37,7 @@ func TestAuditCountsEachFault(t *testing.T) {
 
 		{name: "finished in a long outage", kind: task, calls: 2, entries: []int{101, 150}, rest: evidence{longOutage: longOutage}, excused: 1},
 		{name: "repeated twice after it", kind: task, calls: 3, entries: []int{101, 150, 151}, rest: evidence{longOutage: longOutage}, faults: "repeated task: 1", excused: 1},
+		{name: "cut by it", kind: task, calls: 2, entries: []int{150}, rest: evidence{longOutage: longOutage}, faults: "repeated task: 1, more stopped work", stopped: 1},
 		{name: "finished well before it", kind: task, calls: 2, entries: []int{90, 150}, rest: evidence{longOutage: longOutage}, faults: "repeated task: 1"},
 		{name: "finished after it", kind: task, calls: 2, entries: []int{141, 150}, rest: evidence{longOutage: longOutage}, faults: "repeated task: 1"},
 		{name: "repeated before its end", kind: task, calls: 2, entries: []int{99, 101}, rest: evidence{longOutage: longOutage}, faults: "repeated task: 1"},

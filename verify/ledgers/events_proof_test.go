@@ -15,8 +15,9 @@ type event struct {
 	cause    func(*round)
 	duration time.Duration // roughly; the first run of the scheduled job lasts longer
 
-	needsReplica bool
-	keepsStore   bool // the store stays healthy, so no request may fail
+	needsReplica      bool
+	keepsStore        bool // the store stays healthy, so no request may fail
+	closesConnections bool // a server that stops can close a connection before it reads the request
 }
 
 func (e event) appliesTo(s setup) bool { return s.isRedis || !e.needsReplica }
@@ -31,7 +32,7 @@ const (
 // The short restart precedes the failovers, because a restarted server has its first role.
 var events = []event{
 	{name: "none", cause: (*round).startSecondRun, keepsStore: true},
-	{name: "deployment", cause: deploy, duration: 10 * time.Second, keepsStore: true},
+	{name: "deployment", cause: deploy, duration: 10 * time.Second, keepsStore: true, closesConnections: true},
 	{name: "break", cause: breakJob, keepsStore: true},
 	{name: "restart of 2 s", cause: restart(shortOutage), duration: shortOutage},
 	{name: "restart of 40 s", cause: restart(longOutage), duration: longOutage},

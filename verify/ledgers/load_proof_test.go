@@ -141,18 +141,28 @@ func (l *load) post(s *service, host int, path string, w work) bool {
 	}
 	response, err := l.hosts[s][host].Load().client.Do(request)
 	if err != nil {
-		return false // a deployment can close a connection before the request is read
+		if !l.event.closesConnections {
+			l.countRefusal()
+		}
+		return false
 	}
 	response.Body.Close()
 	if response.StatusCode == http.StatusOK {
 		l.promise(w)
 		return true
 	}
-	// The webhook responds with 409 while a duplicate is in progress.
-	if l.event.keepsStore && response.StatusCode != http.StatusConflict {
-		l.mu.Lock()
-		l.evidence.refusals++
-		l.mu.Unlock()
+	if response.StatusCode != http.StatusConflict { // the webhook's duplicate is still in progress
+		l.countRefusal()
 	}
 	return false
+}
+
+// countRefusal counts a failed request, unless the event makes the store unhealthy.
+func (l *load) countRefusal() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.event.keepsStore {
+		l.evidence.refusals++
+	}
 }

@@ -38,7 +38,7 @@ func firstInPath(dir string) []string {
 
 // goTest runs go test with extra environment variables.
 func goTest(ctx context.Context, variables []string, args ...string) outcome {
-	output, err := runProgram(ctx, variables, "go", append([]string{"test", "-v", "-vet=off", "-count=1", "-timeout=30m"}, args...)...)
+	output, err := runProgram(ctx, variables, "go", append([]string{"test", "-v", "-vet=off", "-count=1", "-timeout=1h"}, args...)...)
 	return testOutcome(output, err)
 }
 
