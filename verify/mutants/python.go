@@ -115,7 +115,7 @@ var pythonMutants = []Mutant{
 	{
 		Name: "the first interrupt passes except Exception",
 		File: "python/src/redlatch/_stopping/_interrupt.py", Func: "Interrupter._next_interrupt",
-		Old: "else FirstInterrupt", New: "else Interrupted",
+		Old: " or not self._has_interrupted", New: "",
 		Pytest: "test_two_steps.py::test_ordinary_handler_rolls_back",
 	},
 	{
