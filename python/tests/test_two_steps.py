@@ -452,12 +452,14 @@ def test_installed_application_is_not_a_library(form, monkeypatch):
 
 
 MAIN = """
-import redlatch, shop.billing, support
+import contextlib, redlatch, shop.billing, support
 
 def charge(customer):
     charged.append(customer)
     if customer == 1:
         support.command("break", held.name, "--yes", "--reason", "test")
+        with contextlib.suppress(redlatch.LockLost):
+            held.renew()  # the holder need not wait for a notification
         support.wait_until_traced(held)
 
 charged, recorded = [], []
