@@ -111,15 +111,15 @@ def test_each_block_that_can_be_stopped_asks_for_time(agent, kind):
 
 
 @pytest.mark.parametrize(("time_left", "first_step"), [(5, 3.5), (20, 18.5), (1, 0.7), (0, 0)])
-def test_second_step_begins_before_the_lease_ends(agent, time_left, first_step, monkeypatch):
-    def interrupt_soon(interrupter):
+def test_second_step_begins_before_the_lease_ends(agent, time_left, first_step):
+    def interrupt_soon():
         began.append(agent.elapsed)
-        interrupter.finished = True
+        block._interrupter.finished = True
 
-    began = []
-    monkeypatch.setattr(Interrupter, "_interrupt_soon", interrupt_soon)
+    began, block = [], redlatch.lock("x")
     agent.reply("check", error("lost", stop_ms=time_left * 1000))
-    with pytest.raises(redlatch.LockLost), redlatch.lock("x"):
+    with pytest.raises(redlatch.LockLost), block:
+        block._interrupter._interrupt_soon = interrupt_soon  # other tests' blocks may still run
         agent.run_threads()
     [lost] = agent.sent("check", "at")
     assert began[0] - lost == pytest.approx(first_step + 0.025, abs=0.03)
@@ -394,8 +394,7 @@ def test_library_that_swallows_the_first_interrupt_gets_no_more_time(run, monkey
 
 
 @pytest.mark.parametrize(("time_left", "library_time"), [(5, 4.5), (2, 1.9), (1, 0.9), (0, 1)])
-def test_librarys_time_ends_before_the_lease(agent, time_left, library_time, monkeypatch):
-    monkeypatch.setattr(Interrupter, "_run_steps", lambda _: None)
+def test_librarys_time_ends_before_the_lease(agent, time_left, library_time):
     interrupter, lost_at = Interrupter(None), _platform.now()
     interrupter.fire(stop_by=lost_at + time_left)
     assert interrupter._library_deadline - lost_at == pytest.approx(library_time)
