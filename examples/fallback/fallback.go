@@ -6,7 +6,9 @@ package fallback
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
@@ -21,23 +23,45 @@ type Locker struct {
 // Do calls work under the local lock. It also holds the shared lock, unless the store is down.
 //
 // Set o.RetryFor to outlast a restart of the store. o.MaxWait applies to each of the two locks.
-func (l Locker) Do(ctx context.Context, name string, o redlatch.Options, work func(context.Context) error) error {
+// Do rejects o.MaxHold, because the local lock also covers the wait for the shared one.
+func (l Locker) Do(ctx context.Context, name string, o redlatch.Options, work func(context.Context) error) (err error) {
+	if o.MaxHold != 0 {
+		return fmt.Errorf("%w: MaxHold cannot apply to both locks; limit the work with context.WithTimeout", redlatch.ErrInvalid)
+	}
 	o.MayFallBack = true
-	outer := o // also covers the wait for the shared lock, so the limits of the work do not apply
-	outer.MaxHold = 0
-	outer.HoldAtLeast = 0
-	return l.Local.Do(ctx, name, outer, func(ctx context.Context, _ *redlatch.Held) error {
-		started := false // the work and the release can return ErrUnavailable too
-		err := l.Shared.Do(ctx, name, o, func(ctx context.Context, _ *redlatch.Held) error {
-			started = true
-			return work(ctx)
-		})
-		isOutage := errors.Is(err, redlatch.ErrUnavailable) && driver.Outage(err) // and not only a slow or busy store
-		if started || !isOutage || ctx.Err() != nil {
-			return err
+	localOptions := o
+	localOptions.HoldAtLeast = 0 // only work that falls back seals the local lock
+	local, err := l.Local.Lock(ctx, name, localOptions)
+	if err != nil {
+		return err
+	}
+	var sealUntil time.Time
+	defer func() {
+		if releaseErr := release(local, sealUntil); releaseErr != nil {
+			err = errors.Join(err, releaseErr)
 		}
-		slog.WarnContext(ctx, "locked on this host only", "lock", name, "error", err)
-		// A second local lock replaces the shared one, so that MaxHold and HoldAtLeast apply.
-		return l.Local.Do(ctx, name+"#fallback", o, func(ctx context.Context, _ *redlatch.Held) error { return work(ctx) })
+	}()
+	ctx, cancel := local.ContextWith(ctx)
+	defer cancel()
+
+	started := false // the work and the release can return ErrUnavailable too
+	err = l.Shared.Do(ctx, name, o, func(ctx context.Context, _ *redlatch.Held) error {
+		started = true
+		return work(ctx)
 	})
+	isOutage := errors.Is(err, redlatch.ErrUnavailable) && driver.Outage(err) // and not only a slow or busy store
+	if started || !isOutage || ctx.Err() != nil {
+		return err
+	}
+	slog.WarnContext(ctx, "locked on this host only", "lock", name, "error", err)
+	sealUntil = time.Now().Add(o.HoldAtLeast)
+	return work(ctx)
+}
+
+// release releases held. If sealUntil is in the future, the name stays blocked until then.
+func release(held *redlatch.Held, sealUntil time.Time) error {
+	if left := time.Until(sealUntil); left > 0 {
+		return held.Seal(left, "")
+	}
+	return held.Unlock()
 }

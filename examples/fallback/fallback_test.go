@@ -5,6 +5,7 @@ package fallback
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/lease"
 	_ "github.com/redlatch/redlatch/redisstore/redisurl"
 	"github.com/redlatch/redlatch/stores"
 )
@@ -162,30 +164,29 @@ func TestRefusedCallLeavesNoLocalSeal(t *testing.T) {
 	}
 }
 
-func TestMaxHoldLimitsTheWorkAndNotTheRetries(t *testing.T) {
-	server := servertest.Redis(t, servertest.RedisConfig{})
-	server.Kill()
-	locks := Locker{Local: open(t, "file:"+t.TempDir()), Shared: open(t, server.URL())}
-	o := redlatch.Options{MaxHold: 100 * time.Millisecond, RetryFor: 200 * time.Millisecond}
-	err := locks.Do(t.Context(), "x", o, func(ctx context.Context) error {
-		<-ctx.Done()
-		return context.Cause(ctx)
-	})
-	if !errors.Is(err, redlatch.ErrLost) || errors.Is(err, redlatch.ErrUnavailable) {
-		t.Errorf("Do = %v, want only ErrLost", err)
+func TestMaxHoldIsRejected(t *testing.T) {
+	locks := Locker{Local: open(t, "file:"+t.TempDir()), Shared: open(t, "mem:")}
+	err := locks.Do(t.Context(), "x", redlatch.Options{MaxHold: time.Hour}, mustNotRun(t))
+	if !errors.Is(err, redlatch.ErrInvalid) {
+		t.Errorf("Do = %v, want ErrInvalid", err)
 	}
 }
 
-func TestHoldAtLeastAppliesDuringAnOutage(t *testing.T) {
+func TestHoldAtLeastOutlastsAnOutage(t *testing.T) {
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	server.Kill()
 	locks := Locker{Local: open(t, "file:"+t.TempDir()), Shared: open(t, server.URL())}
 	o := tryOnce
 	o.HoldAtLeast = time.Hour
-	if err := locks.Do(t.Context(), "x", o, func(context.Context) error { return nil }); err != nil {
+	name := strings.Repeat("x", lease.MaxName)
+	if err := locks.Do(t.Context(), name, o, func(context.Context) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if err := locks.Do(t.Context(), "x", o, mustNotRun(t)); !errors.Is(err, redlatch.ErrSealed) {
-		t.Errorf("Do = %v, want ErrSealed", err)
+	if err := locks.Do(t.Context(), name, o, mustNotRun(t)); !errors.Is(err, redlatch.ErrSealed) {
+		t.Errorf("during the outage, Do = %v, want ErrSealed", err)
+	}
+	locks.Shared = open(t, "mem:")
+	if err := locks.Do(t.Context(), name, o, mustNotRun(t)); !errors.Is(err, redlatch.ErrSealed) {
+		t.Errorf("with a working store, Do = %v, want ErrSealed", err)
 	}
 }
