@@ -15,9 +15,16 @@ func TestListOptionsReachTheUnderlyingStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	if _, err := store.Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: time.Hour}); err != nil {
+	id := lease.NewID()
+	if _, err := store.Join(t.Context(), "x", lease.Claim{ID: id, TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
+	// A claim keeps a file open after Close, and Windows could then not remove the directory.
+	defer func() {
+		if _, err := store.Leave(t.Context(), "x", id, 0, lease.Seal{}); err != nil {
+			t.Error(err)
+		}
+	}()
 	var received []string
 	receiver := &driver.Receiver{
 		Receive:     func(name string, _ lease.Queue) { received = append(received, name) },
