@@ -181,6 +181,7 @@ WORK = {  # and whether it keeps the lock
     "a write after one that is undone": (lambda: (write_and_undo(), write()), True),
     "a write with a wrapper": (write_with_a_wrapper, True),
     "a write in a WITH": (lambda: execute("WITH t AS (SELECT 1) DELETE FROM shipments"), True),
+    "a function in a WITH": (lambda: execute("WITH t AS (SELECT 1) SELECT random() FROM t"), True),
     "a function": (lambda: execute("SELECT random()"), True),
     "a commit hook": (lambda: transaction.on_commit(end_normally), True),
 }

@@ -99,9 +99,14 @@ def _observe(connection: Any, **_: object) -> None:
 def _log_first_write(execute: Callable[..., object], sql: object, *rest: Any) -> object:
     connection = rest[-1]["connection"]
     is_clean = not connection.run_on_commit and _is_outside_test(connection)
-    if is_clean and _statements.may_write(str(sql)):
+    if is_clean and _may_write(str(sql)):
         connection.on_commit(_do_nothing)
     return execute(sql, *rest)
+
+
+def _may_write(sql: str) -> bool:
+    """Count every WITH, because its functions may write. Django commits a read too."""
+    return _statements.command(sql) == "WITH" or _statements.may_write(sql)
 
 
 def _do_nothing() -> None:
@@ -202,7 +207,7 @@ class _Transaction(Transaction):
         return bool(is_postgresql and driver) and _postgresql.blocks_another(driver)
 
     def _execute(self, execute: Callable[..., object], sql: object, *rest: object) -> object:
-        if self.missing_entries() and _statements.may_write(str(sql)):
+        if self.missing_entries() and _may_write(str(sql)):
             self._log_write()
         return execute(sql, *rest)
 
