@@ -5,9 +5,11 @@ import contextvars
 import gc
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
+import anyio.from_thread
 import anyio.to_thread
 import pytest
 import redis.asyncio
@@ -22,7 +24,6 @@ from redlatch import _protocol, lock
 from redlatch._agent import _process
 from redlatch._agent._blocking import BlockingConnection
 from redlatch._holds import _fence
-from redlatch._stopping import _libraries
 from redlatch._transactions import _rules, _sqlalchemy
 from redlatch.redis_py import adopt
 from support import LONG, DictCache, assert_released, is_held, lose
@@ -323,32 +324,81 @@ def test_waiters_leave_fastapi_a_thread_for_the_commit(engine, monkeypatch):
     assert committed(engine) == 60
 
 
-def test_each_waiter_of_a_large_burst_adds_a_thread(engine):
-    """The commit needs a thread only after every earlier request has got one."""
-    waiters = 500
+@pytest.fixture
+def earlier_kept_lock(engine):
+    with Session(engine) as session:
+        lock("orders")(add)(session)
+        session.commit()
 
-    def count_threads_during_waits(limiter):
-        with ExitStack() as waits:
-            for _ in range(waiters):
-                waits.enter_context(_rules.yield_thread(["orders"]))
-            return limiter.total_tokens
+
+@pytest.mark.parametrize("converted", [False, True])
+def test_waiters_for_a_lock_that_is_not_kept_leave_fastapi_a_thread(
+    earlier_kept_lock, redis_url, converted
+):
+    """One of them can get the lock and keep it. Its commit then waits behind all of the others."""
+    name = f"stock-{new_id()}"
+    client = adopt(redis.Redis.from_url(redis_url), renew=True, gaps=False)
+    new_lock = client.lock if converted else lock
+
+    def wait():
+        with new_lock(name):
+            pass
 
     async def main():
         limiter = anyio.to_thread.current_default_thread_limiter()
-        assert await anyio.to_thread.run_sync(count_threads_during_waits, limiter) == 40 + waiters
+        with new_lock(name):
+            # The waiters must not inherit the holder's context.
+            calls = (anyio.to_thread.run_sync(in_request, wait) for _ in range(60))
+            waits = asyncio.gather(*calls)
+            await asyncio.sleep(0)  # all of them ask for a thread
+            await anyio.to_thread.run_sync(int)
+        await waits
+        assert limiter.total_tokens == 40
 
-    with Session(engine) as session:
-        lock("orders")(add)(session)
+    with client:
         asyncio.run(main())
 
 
-def test_wait_in_a_thread_of_fastapi_ends_if_any_kept_lock_is_stalled(engine, short_limit):
-    """Two processes can each fill their threads with waiters for the other's kept lock."""
-    with Session(engine) as session, redlatch.Client() as other, other.lock("stock"):
-        in_request(lock("orders")(add), session)
-        with pytest.raises(redlatch.LockHeld, match="may need this thread"):
-            asyncio.run(anyio.to_thread.run_sync(redlatch.acquire, "stock"))
-    assert not _libraries.is_pooled_thread()
+def test_thread_of_fastapi_can_lock_while_the_event_loop_is_blocked(earlier_kept_lock):
+    """A synchronous lock in an async view blocks the loop until such a thread releases."""
+    is_blocked, has_locked = threading.Event(), threading.Event()
+
+    def view(loop):
+        loop.call_soon_threadsafe(block)
+        is_blocked.wait()
+        with lock("stock"):
+            has_locked.set()
+
+    def block():
+        is_blocked.set()
+        has_locked.wait()
+
+    async def main():
+        await anyio.to_thread.run_sync(view, asyncio.get_running_loop())
+
+    asyncio.run(main())
+    assert has_locked.is_set()
+
+
+@pytest.mark.parametrize(("has_kept", "threads"), [(False, 40), (True, 540)])
+def test_each_waiter_adds_a_thread_once_a_lock_has_been_kept(monkeypatch, has_kept, threads):
+    """The commit needs a thread only after every earlier request has got one."""
+    monkeypatch.setattr(_rules, "_has_kept", has_kept)
+
+    def count_threads_during_waits(limiter):
+        with ExitStack() as waits:
+            for _ in range(500):
+                waits.enter_context(_rules.yield_thread())
+            return anyio.from_thread.run(count_threads, limiter)
+
+    async def count_threads(limiter):
+        return limiter.total_tokens
+
+    async def main():
+        limiter = anyio.to_thread.current_default_thread_limiter()
+        return await anyio.to_thread.run_sync(count_threads_during_waits, limiter)
+
+    assert asyncio.run(main()) == threads
 
 
 @pytest.fixture(

@@ -91,7 +91,7 @@ async def acquire(
         _note_variables()
     transactions = _transactions.of_caller()
     is_load = "cache" in claim.fields  # its lock is not kept, because the value is published later
-    if is_load or not _rules.keeps_any():
+    if is_load:
         hold = await _wait(request, transactions, claim)
     else:
         hold = await _take_or_wait(request, transactions, supervisor, transport, claim)
@@ -122,13 +122,14 @@ async def _take_or_wait(
     transport: Transport,
     claim: Claim,
 ) -> Hold:
-    kept = await _find(transactions, supervisor, transport, claim)
-    if kept and not _can_share(kept.hold, claim):
-        return await _try_beside(kept, request, claim)
-    if kept and kept.take():
-        return kept.share(claim)
-    _rules.check_room(transactions, claim.name, LockError)
-    with _rules.yield_thread(claim.names):
+    if _rules.keeps_any():
+        kept = await _find(transactions, supervisor, transport, claim)
+        if kept and not _can_share(kept.hold, claim):
+            return await _try_beside(kept, request, claim)
+        if kept and kept.take():
+            return kept.share(claim)
+        _rules.check_room(transactions, claim.name, LockError)
+    with _rules.yield_thread():
         return await _wait(request, transactions, claim)
 
 

@@ -8,7 +8,7 @@ import sys
 import threading
 from collections.abc import Iterable
 from contextlib import AsyncExitStack, ExitStack, suppress
-from importlib import import_module
+from contextvars import Context
 from types import FrameType
 from typing import Any, NamedTuple
 
@@ -148,19 +148,22 @@ _THREAD_CALLS = (
 _AWAITING_MODULES = "asyncio.taskgroups", *(module for module, _ in _THREAD_CALLS)
 
 
-def is_pooled_thread() -> bool:
-    """Report whether the caller is one of the few threads in which FastAPI runs def functions."""
-    return threading.current_thread().name == "AnyIO worker thread"
+def loop_of_pooled_thread() -> Any:
+    """Return the event loop if the caller is a thread in which FastAPI runs def functions."""
+    if threading.current_thread().name != "AnyIO worker thread":
+        return None
+    token = getattr(sys.modules["anyio._core._eventloop"].threadlocals, "current_token", None)
+    return getattr(token, "native_token", token)  # before AnyIO 4.11, the token is the loop
 
 
-def resize_thread_pool(change: int) -> None:
-    """Change the number of those threads. Only one of them may call it."""
+def resize_thread_pool(loop: Any, change: int) -> None:
+    """Change the number of those threads. It does not wait, because a lock may block the loop."""
 
-    def resize() -> None:
+    async def resize() -> None:  # AnyIO may need a task to find the pool
         sys.modules["anyio.to_thread"].current_default_thread_limiter().total_tokens += change
 
-    with suppress(RuntimeError):  # the event loop has ended
-        import_module("anyio.from_thread").run_sync(resize)  # only a wait calls this function
+    with suppress(RuntimeError):  # the event loop is closed
+        loop.call_soon_threadsafe(lambda: loop.create_task(resize()), context=Context())
 
 
 def awaits_thread(frame: FrameType) -> bool:

@@ -10,7 +10,7 @@ import os
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import partial
 from typing import Any
 
@@ -32,6 +32,7 @@ ROLLED_BACK: Message = {"failed": True, "reason": "its transaction was rolled ba
 _mutex = threading.RLock()
 _by_transaction: dict[Transaction, dict[Deferral, None]] = {}
 _by_key: dict[object, dict[Deferral, None]] = {}
+_has_kept = False  # whether a transaction of this process has ever kept a lock
 
 
 class Deferral(ABC):
@@ -95,6 +96,8 @@ class Deferral(ABC):
         return ROLLED_BACK if is_undone and not self._outcome.get("failed") else self._outcome
 
     def _await(self, change: Change) -> None:
+        global _has_kept
+        _has_kept = True
         transaction = change.transaction
         transaction.report_end()
         self._awaited.setdefault(transaction, []).append(change)
@@ -230,18 +233,23 @@ def check_room(transactions: list[Transaction], name: object, error: type[Except
         )
 
 
-@contextmanager
-def yield_thread(keys: Iterable[object]) -> Iterator[None]:
-    """Let FastAPI replace the thread during a wait for a lock that this process keeps.
+def yield_thread() -> AbstractContextManager[None]:
+    """Let FastAPI replace the thread during a wait, in a process that keeps locks.
 
-    FastAPI needs a thread between a def view and its commit. Waiters could occupy all of them.
+    FastAPI needs a thread between a def view and its commit. Waiters could occupy all of them,
+    including those that began to wait while this process kept nothing.
     """
-    with ExitStack() as cleanup:
-        may_starve_commit = is_kept(keys) and _libraries.is_pooled_thread()
-        if may_starve_commit:
-            _libraries.resize_thread_pool(1)
-            cleanup.callback(_libraries.resize_thread_pool, -1)
+    loop = _libraries.loop_of_pooled_thread() if _has_kept else None
+    return nullcontext() if loop is None else _extra_thread(loop)
+
+
+@contextmanager
+def _extra_thread(loop: object) -> Iterator[None]:
+    _libraries.resize_thread_pool(loop, 1)
+    try:
         yield
+    finally:
+        _libraries.resize_thread_pool(loop, -1)
 
 
 def limit_wait(
@@ -253,12 +261,12 @@ def limit_wait(
     """Return a periodic check that ends a wait if the lock's holder may need the caller.
 
     The holder may need one of the caller's locks or rows. Its commit may also need the caller's
-    thread, because FastAPI has a limited number of them.
+    thread, if both are in one process.
     """
     deadline = _platform.now() + MAX_WAIT
 
     def check() -> None:
-        if _any_stalled(_keepers(keys)):
+        if any(each.idle_time() >= MAX_WAIT for each in _keepers(keys)):
             problem = "an idle transaction of this process keeps that lock"
         elif _platform.now() < deadline:
             return
@@ -266,8 +274,6 @@ def limit_wait(
             problem = f"this transaction keeps lock {kept.name!r} until its commit"
         elif any(each.blocks_another() for each in transactions):
             problem = "this transaction has locked a row that another one needs"
-        elif _libraries.is_pooled_thread() and _any_stalled(_by_transaction.copy()):
-            problem = "an idle transaction of this process keeps a lock, and may need this thread"
         else:
             return
         raise error(
@@ -280,10 +286,6 @@ def limit_wait(
 
 def _keepers(keys: Iterable[object]) -> list[Transaction]:
     return [transaction for deferral in _kept(keys) for transaction in deferral._awaited.copy()]
-
-
-def _any_stalled(transactions: Iterable[Transaction]) -> bool:
-    return any(each.idle_time() >= MAX_WAIT for each in transactions)
 
 
 def _latest_kept(transactions: list[Transaction]) -> Deferral | None:
