@@ -24,7 +24,7 @@ from redlatch import _protocol, lock
 from redlatch._agent import _process
 from redlatch._agent._blocking import BlockingConnection
 from redlatch._holds import _fence
-from redlatch._transactions import _rules, _sqlalchemy
+from redlatch._transactions import _fastapi, _rules, _sqlalchemy
 from redlatch.redis_py import adopt
 from support import LONG, DictCache, assert_released, is_held, lose
 
@@ -316,50 +316,55 @@ def test_waiters_leave_fastapi_a_thread_for_the_commit(engine, monkeypatch):
             await anyio.to_thread.run_sync(session.commit)
 
     async def main():
-        limiter = anyio.to_thread.current_default_thread_limiter()
         await asyncio.gather(*(request() for _ in range(60)))
-        assert limiter.total_tokens == 40
+        assert await count_threads() == 40
 
     asyncio.run(main())
     assert committed(engine) == 60
 
 
-@pytest.fixture
-def earlier_kept_lock(engine):
-    with Session(engine) as session:
-        lock("orders")(add)(session)
-        session.commit()
-
-
-@pytest.mark.parametrize("converted", [False, True])
-def test_waiters_for_a_lock_that_is_not_kept_leave_fastapi_a_thread(
-    earlier_kept_lock, redis_url, converted
+@pytest.mark.parametrize("form", ["lock", "converted lock", "cached load"])
+def test_earlier_waiters_for_other_locks_leave_fastapi_a_thread(
+    engine, redis_url, monkeypatch, form
 ):
-    """One of them can get the lock and keep it. Its commit then waits behind all of the others."""
+    monkeypatch.setattr(_fastapi, "_INTERVAL", 0.01)
     name = f"stock-{new_id()}"
     client = adopt(redis.Redis.from_url(redis_url), renew=True, gaps=False)
-    new_lock = client.lock if converted else lock
+    new_lock = client.lock if form == "converted lock" else lock
+    started = threading.Semaphore(0)
+
+    def take():
+        with new_lock(name):
+            return "value"
 
     def wait():
-        with new_lock(name):
-            pass
+        started.release()
+        return redlatch.fill("prices", take, keep=LONG) if form == "cached load" else take()
 
     async def main():
-        limiter = anyio.to_thread.current_default_thread_limiter()
-        with new_lock(name):
-            # The waiters must not inherit the holder's context.
+        with new_lock(name), Session(engine) as session:
             calls = (anyio.to_thread.run_sync(in_request, wait) for _ in range(60))
             waits = asyncio.gather(*calls)
-            await asyncio.sleep(0)  # all of them ask for a thread
-            await anyio.to_thread.run_sync(int)
+            for _ in range(40):
+                await asyncio.to_thread(started.acquire)
+            await asyncio.to_thread(in_request, lock("orders")(add), session)
+            await anyio.to_thread.run_sync(in_request, session.commit)
         await waits
-        assert limiter.total_tokens == 40
+        return await count_threads()
 
     with client:
-        asyncio.run(main())
+        assert asyncio.run(main()) == 40
+    assert committed(engine) == 1
 
 
-def test_thread_of_fastapi_can_lock_while_the_event_loop_is_blocked(earlier_kept_lock):
+async def count_threads():
+    """Return the size of FastAPI's pool, after the changes that its threads have requested."""
+    for _ in range(3):  # a task starts, or ends, within that many iterations of the event loop
+        await asyncio.sleep(0)
+    return anyio.to_thread.current_default_thread_limiter().total_tokens
+
+
+def test_thread_of_fastapi_can_lock_while_the_event_loop_is_blocked():
     """A synchronous lock in an async view blocks the loop until such a thread releases."""
     is_blocked, has_locked = threading.Event(), threading.Event()
 
@@ -380,25 +385,20 @@ def test_thread_of_fastapi_can_lock_while_the_event_loop_is_blocked(earlier_kept
     assert has_locked.is_set()
 
 
-@pytest.mark.parametrize(("has_kept", "threads"), [(False, 40), (True, 540)])
-def test_each_waiter_adds_a_thread_once_a_lock_has_been_kept(monkeypatch, has_kept, threads):
+@pytest.mark.parametrize(("name", "threads"), [("orders", 540), ("free", 40)])
+def test_only_waiters_for_a_kept_lock_add_threads_at_once(engine, monkeypatch, name, threads):
     """The commit needs a thread only after every earlier request has got one."""
-    monkeypatch.setattr(_rules, "_has_kept", has_kept)
+    monkeypatch.setattr(_fastapi, "_INTERVAL", LONG)
 
-    def count_threads_during_waits(limiter):
+    def count_threads_during_waits():
         with ExitStack() as waits:
             for _ in range(500):
-                waits.enter_context(_rules.yield_thread())
-            return anyio.from_thread.run(count_threads, limiter)
+                waits.enter_context(_fastapi.yield_thread([name]))
+            return anyio.from_thread.run(count_threads)
 
-    async def count_threads(limiter):
-        return limiter.total_tokens
-
-    async def main():
-        limiter = anyio.to_thread.current_default_thread_limiter()
-        return await anyio.to_thread.run_sync(count_threads_during_waits, limiter)
-
-    assert asyncio.run(main()) == threads
+    with Session(engine) as session:
+        lock("orders")(add)(session)
+        assert asyncio.run(anyio.to_thread.run_sync(count_threads_during_waits)) == threads
 
 
 @pytest.fixture(

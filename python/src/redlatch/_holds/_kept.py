@@ -10,7 +10,7 @@ from .._agent._supervisor import Supervisor
 from .._claim import Claim
 from .._errors import AlreadyDone, LockError, LockHeld, LockLost
 from .._protocol import Message
-from .._transactions import _rules
+from .._transactions import _fastapi, _rules
 from .._transactions._interface import Transaction
 from . import _location, _nesting
 from ._state import Hold
@@ -91,7 +91,7 @@ async def acquire(
         _note_variables()
     transactions = _transactions.of_caller()
     is_load = "cache" in claim.fields  # its lock is not kept, because the value is published later
-    if is_load:
+    if is_load or not _rules.keeps_any():
         hold = await _wait(request, transactions, claim)
     else:
         hold = await _take_or_wait(request, transactions, supervisor, transport, claim)
@@ -122,15 +122,13 @@ async def _take_or_wait(
     transport: Transport,
     claim: Claim,
 ) -> Hold:
-    if _rules.keeps_any():
-        kept = await _find(transactions, supervisor, transport, claim)
-        if kept and not _can_share(kept.hold, claim):
-            return await _try_beside(kept, request, claim)
-        if kept and kept.take():
-            return kept.share(claim)
-        _rules.check_room(transactions, claim.name, LockError)
-    with _rules.yield_thread():
-        return await _wait(request, transactions, claim)
+    kept = await _find(transactions, supervisor, transport, claim)
+    if kept and not _can_share(kept.hold, claim):
+        return await _try_beside(kept, request, claim)
+    if kept and kept.take():
+        return kept.share(claim)
+    _rules.check_room(transactions, claim.name, LockError)
+    return await _wait(request, transactions, claim)
 
 
 async def _find(
@@ -157,16 +155,17 @@ async def _wait(request: Request, transactions: list[Transaction], claim: Claim)
         return error
 
     wait_ms = claim.fields.get("wait_ms", _protocol.FOREVER)
-    if wait_ms == _protocol.FOREVER and "max_attempts" not in claim.fields:
-        check = _rules.limit_wait(transactions, claim.name, claim.names, deadlock)
-        return await request(claim, check)
-    try:
-        return await request(claim, None)
-    except LockHeld as error:
-        if _rules.is_kept(claim.names):
-            cause = "a transaction of this process keeps the lock until it ends"
-            error.args = (f"{error}; {cause}: commit inside the lock",)
-        raise
+    with _fastapi.yield_thread(claim.names):
+        if wait_ms == _protocol.FOREVER and "max_attempts" not in claim.fields:
+            check = _rules.limit_wait(transactions, claim.name, claim.names, deadlock)
+            return await request(claim, check)
+        try:
+            return await request(claim, None)
+        except LockHeld as error:
+            if _rules.is_kept(claim.names):
+                cause = "a transaction of this process keeps the lock until it ends"
+                error.args = (f"{error}; {cause}: commit inside the lock",)
+            raise
 
 
 def _can_share(hold: Hold, claim: Claim) -> bool:

@@ -7,8 +7,7 @@ imports none of them, because a release must not need an import.
 import sys
 import threading
 from collections.abc import Iterable
-from contextlib import AsyncExitStack, ExitStack, suppress
-from contextvars import Context
+from contextlib import AsyncExitStack, ExitStack
 from types import FrameType
 from typing import Any, NamedTuple
 
@@ -150,20 +149,17 @@ _AWAITING_MODULES = "asyncio.taskgroups", *(module for module, _ in _THREAD_CALL
 
 def loop_of_pooled_thread() -> Any:
     """Return the event loop if the caller is a thread in which FastAPI runs def functions."""
-    if threading.current_thread().name != "AnyIO worker thread":
-        return None
-    token = getattr(sys.modules["anyio._core._eventloop"].threadlocals, "current_token", None)
-    return getattr(token, "native_token", token)  # before AnyIO 4.11, the token is the loop
+    anyio = sys.modules.get("anyio._core._eventloop")
+    token = getattr(getattr(anyio, "threadlocals", None), "current_token", None)
+    if token is None or threading.current_thread().name != "AnyIO worker thread":
+        return None  # Trio's threads have a token too
+    loop = getattr(token, "native_token", token)  # before AnyIO 4.11, the token is the loop
+    return None if loop.is_closed() else loop
 
 
-def resize_thread_pool(loop: Any, change: int) -> None:
-    """Change the number of those threads. It does not wait, because a lock may block the loop."""
-
-    async def resize() -> None:  # AnyIO may need a task to find the pool
-        sys.modules["anyio.to_thread"].current_default_thread_limiter().total_tokens += change
-
-    with suppress(RuntimeError):  # the event loop is closed
-        loop.call_soon_threadsafe(lambda: loop.create_task(resize()), context=Context())
+def resize_thread_pool(change: int) -> None:
+    """Change the number of those threads. The caller must be a task of their event loop."""
+    sys.modules["anyio.to_thread"].current_default_thread_limiter().total_tokens += change
 
 
 def awaits_thread(frame: FrameType) -> bool:

@@ -9,8 +9,8 @@
 import os
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Iterable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from collections.abc import Callable, Coroutine, Iterable
+from contextlib import ExitStack
 from functools import partial
 from typing import Any
 
@@ -18,7 +18,6 @@ from .. import _log
 from .._agent._blocking import BlockingConnection, run
 from .._agent._connection import Transport
 from .._protocol import Message
-from .._stopping import _libraries
 from .._system import _platform, _threads
 from ._interface import Change, Runner, Transaction, Watch
 
@@ -32,7 +31,6 @@ ROLLED_BACK: Message = {"failed": True, "reason": "its transaction was rolled ba
 _mutex = threading.RLock()
 _by_transaction: dict[Transaction, dict[Deferral, None]] = {}
 _by_key: dict[object, dict[Deferral, None]] = {}
-_has_kept = False  # whether a transaction of this process has ever kept a lock
 
 
 class Deferral(ABC):
@@ -96,8 +94,6 @@ class Deferral(ABC):
         return ROLLED_BACK if is_undone and not self._outcome.get("failed") else self._outcome
 
     def _await(self, change: Change) -> None:
-        global _has_kept
-        _has_kept = True
         transaction = change.transaction
         transaction.report_end()
         self._awaited.setdefault(transaction, []).append(change)
@@ -231,25 +227,6 @@ def check_room(transactions: list[Transaction], name: object, error: type[Except
             f"cannot lock {name!r}, because this transaction keeps {MAX_KEPT} locks until its "
             "commit: commit inside each lock, or after each batch"
         )
-
-
-def yield_thread() -> AbstractContextManager[None]:
-    """Let FastAPI replace the thread during a wait, in a process that keeps locks.
-
-    FastAPI needs a thread between a def view and its commit. Waiters could occupy all of them,
-    including those that began to wait while this process kept nothing.
-    """
-    loop = _libraries.loop_of_pooled_thread() if _has_kept else None
-    return nullcontext() if loop is None else _extra_thread(loop)
-
-
-@contextmanager
-def _extra_thread(loop: object) -> Iterator[None]:
-    _libraries.resize_thread_pool(loop, 1)
-    try:
-        yield
-    finally:
-        _libraries.resize_thread_pool(loop, -1)
 
 
 def limit_wait(
