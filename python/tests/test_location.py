@@ -8,7 +8,7 @@ import threading
 import pytest
 
 import redlatch
-from support import LONG, command, until
+from support import LONG, command, lose, until
 
 
 def here(offset=0):
@@ -87,20 +87,21 @@ def test_path_begins_at_the_package(module, path, shown):
 
 
 def test_warning_about_a_loss_says_where_the_thread_was(caplog):
-    lines, finish = [], threading.Lock()
+    lines, holds, finish = [], [], threading.Lock()
 
     def call_provider():
         lines.append(here()), finish.acquire()
 
     def work():
-        with pytest.raises(redlatch.LockLost), redlatch.lock("x", ttl=LONG, on_lost="warn"):
+        with pytest.raises(redlatch.LockLost), redlatch.lock("x", ttl=LONG, on_lost="warn") as held:
+            holds.append(held)
             call_provider()
 
     thread = threading.Thread(target=work)
     with finish:
         thread.start()
         until(lambda: lines)
-        command("break", "x", "--now", "--yes", "--reason", "test")
+        lose(holds[0])
         until(lambda: caplog.text)
     thread.join()
     assert f"the block was at {lines[0]}" in caplog.text
