@@ -357,9 +357,35 @@ def test_earlier_waiters_for_other_locks_leave_fastapi_a_thread(
     assert committed(engine) == 1
 
 
+@pytest.mark.parametrize("end", [Session.commit, Session.rollback])
+def test_waiters_for_a_load_leave_fastapi_a_thread_for_an_earlier_load(engine, monkeypatch, end):
+    """The second load waits for the first one's commit, as it would for a row."""
+    monkeypatch.setattr(_fastapi, "_INTERVAL", 0.01)
+    monkeypatch.setattr(_rules, "_by_transaction", {})  # without those of earlier tests
+    has_ended = threading.Event()
+
+    def fill(load):
+        return anyio.to_thread.run_sync(in_request, lambda: redlatch.fill("k", load, keep=LONG))
+
+    async def main():
+        with Session(engine) as session:
+            await fill(lambda: str(session.execute(text(insert())).rowcount))
+            waits = asyncio.gather(*(fill(lambda: str(has_ended.wait())) for _ in range(60)))
+            try:
+                await asyncio.sleep(0)  # all of them ask for a thread
+                await anyio.to_thread.run_sync(in_request, end, session)
+            finally:
+                has_ended.set()
+        await waits
+        return await count_threads()
+
+    assert asyncio.run(main()) == 40
+    assert not _rules.awaits_any_commit()
+
+
 async def count_threads():
     """Return the size of FastAPI's pool, after the changes that its threads have requested."""
-    for _ in range(3):  # a task starts, or ends, within that many iterations of the event loop
+    for _ in range(2):  # a change needs a callback, and then a task
         await asyncio.sleep(0)
     return anyio.to_thread.current_default_thread_limiter().total_tokens
 

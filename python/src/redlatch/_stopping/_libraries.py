@@ -153,13 +153,16 @@ def loop_of_pooled_thread() -> Any:
     token = getattr(getattr(anyio, "threadlocals", None), "current_token", None)
     if token is None or threading.current_thread().name != "AnyIO worker thread":
         return None  # Trio's threads have a token too
-    loop = getattr(token, "native_token", token)  # before AnyIO 4.11, the token is the loop
-    return None if loop.is_closed() else loop
+    return getattr(token, "native_token", token)  # before AnyIO 4.11, the token is the loop
 
 
-def resize_thread_pool(change: int) -> None:
-    """Change the number of those threads. The caller must be a task of their event loop."""
-    sys.modules["anyio.to_thread"].current_default_thread_limiter().total_tokens += change
+def resize_thread_pool(loop: Any, change: int) -> None:
+    """Change the number of those threads. The caller must be on their event loop."""
+
+    async def resize() -> None:  # if sniffio is installed, AnyIO finds the pool only in a task
+        sys.modules["anyio.to_thread"].current_default_thread_limiter().total_tokens += change
+
+    loop.create_task(resize())
 
 
 def awaits_thread(frame: FrameType) -> bool:

@@ -10,7 +10,7 @@ from weakref import WeakValueDictionary
 from .._agent._blocking import BlockingConnection, run
 from .._agent._connection import Transport
 from .._caller import identify
-from . import _django, _sqlalchemy
+from . import _django, _rules, _sqlalchemy
 from ._interface import Transaction
 
 Action = Callable[[], Coroutine[Any, Any, None]]
@@ -37,6 +37,8 @@ def record_uncommitted() -> Iterator[list[Transaction]]:
     with _django.record_queries() as django, _sqlalchemy.record_queries() as sqlalchemy:
         yield uncommitted
     uncommitted += (each for each in django | sqlalchemy if each.may_have_written())
+    for transaction in uncommitted:
+        _rules.await_commit(transaction)  # the next load may need the rows that this one wrote
 
 
 class _Hook:

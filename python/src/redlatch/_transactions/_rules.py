@@ -153,6 +153,19 @@ def keeps_any() -> bool:
     return bool(_by_key)
 
 
+def await_commit(transaction: Transaction) -> None:
+    """Record that other callers may wait for a transaction, although it keeps no lock."""
+    with _mutex:
+        if transaction.is_open():
+            transaction.report_end()
+            _by_transaction.setdefault(transaction, {})
+
+
+def awaits_any_commit() -> bool:
+    """Report whether other callers may be waiting for a transaction of this process."""
+    return bool(_by_transaction)
+
+
 def confirm(transaction: Transaction) -> None:
     """Raise an exception if the transaction must not commit."""
     runner = transaction.async_runner()

@@ -441,7 +441,7 @@ class _Transaction(Transaction):
 
 
 def _after_collection(ref: weakref.ref[_Transaction]) -> None:
-    if transaction := ref():  # it has outlived its session or connection only if it keeps a lock
+    if transaction := ref():  # it has outlived its session or connection only if it is awaited
         _rules.abandon(transaction)
 
 
