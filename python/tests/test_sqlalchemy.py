@@ -6,8 +6,10 @@ import gc
 import subprocess
 import sys
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
+from functools import partial
 
 import anyio.from_thread
 import anyio.to_thread
@@ -147,6 +149,17 @@ def test_garbage_collection_releases(engine, open_database):
     del database
     gc.collect()
     assert_released("orders")
+
+
+@pytest.mark.parametrize("open_database", [Session, lambda engine: engine.connect()])
+def test_value_that_awaits_its_commit_does_not_keep_the_session_alive(engine, open_database):
+    database = open_database(engine)
+    reference = weakref.ref(database)
+    load = partial(lambda each: each.execute(text(insert())).rowcount, database)
+    redlatch.fill("orders", load, keep=LONG, cache=DictCache())
+    del database, load
+    gc.collect()
+    assert reference() is None
 
 
 def test_session_stays_usable_after_a_loss(engine):
