@@ -81,7 +81,8 @@ def test_invalid_names_are_rejected(names):
 
 
 @pytest.mark.parametrize("transport", ["threads", "asyncio"])
-def test_most_names_of_the_greatest_length_are_locked(transport):
+def test_most_names_of_the_greatest_length_are_locked(transport, monkeypatch):
+    monkeypatch.delenv("REDLATCH_NAMESPACE", raising=False)  # it would count toward the length
     names = {f"{number:04}" + "é" * 98 for number in range(10_000)}  # JSON triples their size
 
     async def fences_async(client):
