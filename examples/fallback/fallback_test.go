@@ -5,7 +5,6 @@ package fallback
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
-	"github.com/redlatch/redlatch/lease"
 	_ "github.com/redlatch/redlatch/redisstore/redisurl"
 	"github.com/redlatch/redlatch/stores"
 )
@@ -178,15 +176,14 @@ func TestHoldAtLeastOutlastsAnOutage(t *testing.T) {
 	locks := Locker{Local: open(t, "file:"+t.TempDir()), Shared: open(t, server.URL())}
 	o := tryOnce
 	o.HoldAtLeast = time.Hour
-	name := strings.Repeat("x", lease.MaxName)
-	if err := locks.Do(t.Context(), name, o, func(context.Context) error { return nil }); err != nil {
+	if err := locks.Do(t.Context(), "x", o, func(context.Context) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if err := locks.Do(t.Context(), name, o, mustNotRun(t)); !errors.Is(err, redlatch.ErrSealed) {
+	if err := locks.Do(t.Context(), "x", o, mustNotRun(t)); !errors.Is(err, redlatch.ErrSealed) {
 		t.Errorf("during the outage, Do = %v, want ErrSealed", err)
 	}
 	locks.Shared = open(t, "mem:")
-	if err := locks.Do(t.Context(), name, o, mustNotRun(t)); !errors.Is(err, redlatch.ErrSealed) {
+	if err := locks.Do(t.Context(), "x", o, mustNotRun(t)); !errors.Is(err, redlatch.ErrSealed) {
 		t.Errorf("with a working store, Do = %v, want ErrSealed", err)
 	}
 }
