@@ -30,6 +30,7 @@ type condition struct {
 
 	connectDelay time.Duration // replaces delay while the processes connect
 	slowHandoff  bool          // connectDelay applies to the handoff too
+	slowRenewal  bool          // and to the first renewal, which opens connections of its own
 }
 
 var conditions = []condition{
@@ -72,7 +73,7 @@ var services = map[string]service{
 // call's time, for the stores that need too many round trips for every condition.
 var connectLimits = map[string]time.Duration{
 	"plain redis": 750 * time.Millisecond,
-	"cluster":     600 * time.Millisecond,
+	"cluster":     400 * time.Millisecond,
 	"redlock":     750 * time.Millisecond,
 	"postgres":    750 * time.Millisecond,
 	"mysql":       500 * time.Millisecond,
@@ -81,7 +82,7 @@ var connectLimits = map[string]time.Duration{
 }
 
 // slowHandoffs has the stores whose handoffs have the same limit.
-var slowHandoffs = map[string]bool{"postgres": true, "etcd": true}
+var slowHandoffs = map[string]bool{"cluster": true, "postgres": true, "etcd": true}
 
 func TestSlowIsNotDown(t *testing.T) {
 	client.Silence()
@@ -91,6 +92,7 @@ func TestSlowIsNotDown(t *testing.T) {
 		for _, c := range conditions {
 			c.connectDelay = min(c.delay, cmp.Or(connectLimits[name], c.delay))
 			c.slowHandoff = slowHandoffs[name]
+			c.slowRenewal = name == "cluster" && c.connectDelay < c.delay
 			var paths []*path
 			url := connect(t, func(addr string) *path {
 				addr, replace := replaceable(t, addr)
@@ -146,6 +148,9 @@ func checkCondition(t *testing.T, url string, c condition, paths []*path) {
 		t.Fatalf("the waiter did not wait: %v", err)
 	}
 
+	if c.slowRenewal {
+		awaitRenewals(held, held.Until())
+	}
 	for _, p := range paths {
 		p.SetLatency(c.delay / 2)
 		if c.drop != nil {
